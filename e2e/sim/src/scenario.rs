@@ -5,7 +5,7 @@ use std::sync::Arc;
 use broker_core::types::QoS;
 
 use crate::client::{
-    FOREVER_SECONDS, Numbers, PublisherPlan, SubscriberPlan, Topic, hurry, join_group, listen,
+    FOREVER_SECONDS, Numbers, PublisherPlan, SubscriberPlan, Topic, hurry, listen, listen_once,
     neighbour, oversleep, publish, subscribe, wander, watch,
 };
 use crate::cluster::Cluster;
@@ -73,15 +73,16 @@ pub(crate) fn start_subscribers(cluster: &Cluster, random: &mut Random, numbers:
     spawn(oversleep(cluster.clone(), Random::new(random.number(), "sleeper"), numbers.clone()));
 }
 
-/// Starts the clean sessions that stay through the faults: a subscriber, and shared subscriptions with
-/// one and two members.
+/// Starts the clean sessions that stay through the faults: subscribers to ordinary and retained
+/// messages, and shared subscriptions with one and two members.
 pub(crate) async fn start_steady_listeners(
     cluster: &Cluster,
     mut random: Random,
     numbers: &Numbers,
 ) {
-    for (group, member) in [("solo", 0), ("pair", 0), ("pair", 1)] {
-        join_group(cluster, &format!("{LIVE}{group}"), member, &mut random, numbers).await;
+    let groups = ["solo.0", "pair.0", "pair.1"].map(|name| (name, "t/"));
+    for (name, prefix) in groups.into_iter().chain([("values", RETAINED_PREFIX)]) {
+        listen_once(cluster, &format!("{LIVE}{name}"), prefix, &mut random, numbers).await;
     }
     spawn(listen(cluster.clone(), format!("{LIVE}steady").into(), 90_000, random, numbers.clone()));
 }
@@ -144,7 +145,7 @@ pub(crate) fn start_publishers(cluster: &Cluster, random: &mut Random, numbers: 
             .collect(),
         // Each value is sent only once the previous one's outcome is known.
         window: 1,
-        pause: 400,
+        pause: if random.percent(25) { 20 } else { 400 },
         leaves_percent: 0,
     });
     plans.push(PublisherPlan {

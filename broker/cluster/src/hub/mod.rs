@@ -5,6 +5,7 @@
 //! messages over bounded worker queues and peer links, tracks Raft leadership and the policy, and
 //! decides whether the broker accepts clients.
 
+mod barriers;
 mod channel;
 mod core;
 mod counters;

@@ -1,14 +1,14 @@
 //! The hub's event loop: passes worker messages, leadership, policy and timers to the core.
 
 use std::future::poll_fn;
-use std::sync::{Arc, Mutex, Weak};
+use std::sync::{Arc, Mutex};
 use std::task::{Context, Waker};
 use std::time::Duration;
 
 use broker_config::{Durability, SharedSubscriptionStrategy};
 use broker_core::cluster_state::{Command, Outcome};
-use broker_core::engine::{BarrierKind, CommitLevel, CommitOutcome};
-use broker_core::interest::{ACKNOWLEDGE_MILLIS_MAX, SLICE_FILTERS_MAX};
+use broker_core::engine::{CommitLevel, CommitOutcome};
+use broker_core::interest::SLICE_FILTERS_MAX;
 use broker_core::state::WillStorage;
 use broker_core::types::{Millis, NodeId};
 use openraft::AsyncRuntime;
@@ -21,7 +21,7 @@ use super::peers::HubService;
 use super::readiness::{Readiness, ReadinessDecision, ReadinessInputs};
 use super::sessions::CatchUp;
 use super::wire;
-use super::{Drain, Hub, HubParts, sessions};
+use super::{Drain, Hub, HubParts, barriers, sessions};
 use crate::inter_thread::{
     ReadinessGateHandle, ReadinessGateState, ToHub, ToWorker, WorkerHandle, WorkerId,
 };
@@ -38,9 +38,6 @@ const LOOK_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Polling interval on a ready stand-alone broker, where it only detects a stuck thread.
 const LOOK_INTERVAL_ALONE: Duration = Duration::from_secs(2);
-
-/// Polling interval of a barrier that waits for a peer link to reconnect.
-const RESEND_POLL: Duration = Duration::from_millis(20);
 
 /// Time without a quorum after which a leader grants no claims. It cannot be deposed sooner.
 const QUORUM_SILENT_MAX: Duration = Duration::from_millis(900);
@@ -204,13 +201,14 @@ impl<E: Environment> HubTask<E> {
             ToHub::Propose { worker, proposal, change } => {
                 // Queue synchronously, so that a worker's proposals are committed in order.
                 let proposed = self.raft.propose(&Command::Retain(*change));
-                self.raft.record_retained_proposal();
-                let core = Arc::downgrade(core);
+                let number = self.raft.number_retained_proposal();
+                let (core, raft) = (Arc::downgrade(core), Arc::clone(&self.raft));
                 spawn::<E>(async move {
                     let outcome = commit_outcome(proposed.await);
                     if let Some(core) = core.upgrade() {
                         reply_to_worker(&core, worker, ToWorker::Committed { proposal, outcome });
                     }
+                    raft.record_retained_result(number).await;
                 });
                 None
             }
@@ -220,9 +218,8 @@ impl<E: Environment> HubTask<E> {
                 }
                 let now = self.raft.now();
                 let proposed = self.raft.propose_operations(now, operations, reach);
-                if matches!(reach, CommitLevel::Retained | CommitLevel::RetainedHere) {
-                    self.raft.record_retained_proposal();
-                }
+                let number = matches!(reach, CommitLevel::Retained | CommitLevel::RetainedHere)
+                    .then(|| self.raft.number_retained_proposal());
                 let (core, raft) = (Arc::downgrade(core), Arc::clone(&self.raft));
                 // Engines must change their subscriptions in the order of the log.
                 let (done, next) =
@@ -238,22 +235,15 @@ impl<E: Environment> HubTask<E> {
                         reply_to_worker(&core, worker, message);
                     }
                     drop(done);
+                    if let Some(number) = number {
+                        raft.record_retained_result(number).await;
+                    }
                 });
                 None
             }
             ToHub::Barrier { worker, barrier } => {
                 let (core, raft) = (Arc::downgrade(core), Arc::clone(&self.raft));
-                spawn::<E>(async move {
-                    wait_barrier(&core, &raft, barrier.kind).await;
-                    if let Some(core) = core.upgrade() {
-                        sessions::dispatch_session_updates(
-                            &core,
-                            &raft,
-                            raft.session_events().take(),
-                        );
-                        reply_to_worker(&core, worker, ToWorker::BarrierPassed(barrier));
-                    }
-                });
+                spawn::<E>(barriers::pass_barrier(core, raft, worker, barrier));
                 None
             }
             message => Some(message),
@@ -432,25 +422,6 @@ pub(super) fn fill_slice(taken: &mut usize, batch: &[ToHub]) -> Option<usize> {
     })?;
     *taken = 0;
     Some(last + 1)
-}
-
-/// Waits for a barrier. If a link was reset, the barrier is repeated behind the resent batches.
-async fn wait_barrier<E: Environment>(
-    core: &Weak<Mutex<HubState<E>>>,
-    raft: &RaftGroup<E>,
-    kind: BarrierKind,
-) {
-    let is_resending = || core.upgrade().is_some_and(|core| lock(&core).is_resending());
-    raft.wait_barrier(kind).await;
-    if kind != BarrierKind::Retained && is_resending() {
-        let resent = async {
-            while is_resending() {
-                E::Runtime::sleep(RESEND_POLL).await;
-            }
-        };
-        let _ = E::Runtime::timeout(Duration::from_millis(ACKNOWLEDGE_MILLIS_MAX), resent).await;
-        raft.wait_barrier(kind).await;
-    }
 }
 
 /// Catches up to the current commit index, then closes the returned sender.

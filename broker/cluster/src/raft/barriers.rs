@@ -1,6 +1,6 @@
 //! Executes the engines' barriers, which need no log entry (ADR 6).
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Mutex;
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::{AcqRel, Acquire};
@@ -11,6 +11,7 @@ use broker_core::engine::BarrierKind;
 use broker_core::state::WillStorage;
 use broker_core::types::NodeId;
 use broker_process::poison_free_lock::lock;
+use bytes::Bytes;
 use futures::future::{join, join_all};
 use openraft::AsyncRuntime;
 
@@ -41,10 +42,12 @@ pub(super) struct Progress {
     pub(super) numbered: AtomicU64,
     /// The last queued proposal that a client may be waiting for.
     pub(super) urgent: AtomicU64,
-    /// The last one with a retained message.
+    /// The number of proposals with retained messages.
     retained: AtomicU64,
-    /// The last one of those whose message has left the workers.
-    routed: AtomicU64,
+    /// How many of those have had their results sent to the workers, which then route the messages.
+    answered: AppliedIndex,
+    /// By node, how many of those have reached it.
+    routed: Mutex<BTreeMap<NodeId, u64>>,
     /// The last one with a result.
     pub(super) settled: AppliedIndex,
     /// The last entry that the proposer has committed.
@@ -60,30 +63,45 @@ impl<E: Environment> RaftGroup<E> {
         &self.proposals.progress.intake
     }
 
-    /// Records that the proposal just queued has a retained message.
-    pub(crate) fn record_retained_proposal(&self) {
-        let progress = &self.proposals.progress;
-        progress.retained.fetch_max(progress.urgent.load(Acquire), AcqRel);
+    /// Numbers a proposal with a retained message.
+    pub(crate) fn number_retained_proposal(&self) -> u64 {
+        self.proposals.progress.retained.fetch_add(1, AcqRel) + 1
     }
 
-    /// Waits until a barrier has passed.
-    pub(crate) async fn wait_barrier(&self, kind: BarrierKind) {
-        let progress = &self.proposals.progress;
-        if kind == BarrierKind::Global {
-            // A peer must not be taken for lagging because it waits for another.
-            let peers = self.query_peers(FLUSH_LINKS.into(), APPLIED_TIMEOUT * 3);
-            join(self.flush_everywhere(self.machine.watch_applied().get()), peers).await;
-            return;
+    /// Records that the result of such a proposal has been sent to its worker.
+    pub(crate) async fn record_retained_result(&self, number: u64) {
+        let answered = &self.proposals.progress.answered;
+        answered.wait_applied(number - 1).await;
+        answered.set(number);
+    }
+
+    /// Waits until a barrier has passed. For [`BarrierKind::Retained`], returns the nodes whose messages
+    /// have all arrived.
+    pub(crate) async fn wait_barrier(&self, kind: BarrierKind) -> Option<BTreeSet<NodeId>> {
+        let applied = || self.machine.watch_applied().get();
+        match kind {
+            BarrierKind::Retained => return Some(self.wait_retained_arrived().await),
+            BarrierKind::Global => {
+                // A peer must not be taken for lagging because it waits for another.
+                let peers = self.query_peers(FLUSH_LINKS.into(), APPLIED_TIMEOUT * 3);
+                join(self.flush_everywhere(applied()), peers).await;
+            }
+            BarrierKind::Outbound => {
+                let log_index = self.wait_settled().await;
+                self.flush_everywhere(log_index.max(applied())).await;
+            }
         }
-        if kind == BarrierKind::Retained {
-            let peers = self.query_peers(Vec::new(), RETAINED_TIMEOUT + APPLIED_TIMEOUT * 3 / 2);
-            let (own, others) = join(self.wait_retained_routed(), peers).await;
-            let _ = E::Runtime::timeout(PROPOSE_TIMEOUT, self.wait_applied(own.max(others))).await;
-            return;
-        }
-        let log_index =
-            self.wait_settled(&progress.urgent).await.max(self.machine.watch_applied().get());
-        self.flush_everywhere(log_index).await;
+        None
+    }
+
+    async fn wait_retained_arrived(&self) -> BTreeSet<NodeId> {
+        let peers = self.query_peers(Vec::new(), RETAINED_TIMEOUT + APPLIED_TIMEOUT * 3 / 2);
+        let (own, peers) = join(self.wait_retained_routed(self.node_id()), peers).await;
+        let peers = peers.iter().filter_map(|(node, body)| Some((*node, parse_u64s(body)?)));
+        let all = Vec::from_iter(peers.chain([(self.node_id(), own)]));
+        let log_index = all.iter().fold(0, |last, (_, [log_index, _])| last.max(*log_index));
+        let _ = E::Runtime::timeout(PROPOSE_TIMEOUT, self.wait_applied(log_index)).await;
+        all.iter().filter(|(_, [_, have_arrived])| *have_arrived != 0).map(|it| it.0).collect()
     }
 
     /// Waits until every broker has applied an entry, and has received this one's messages.
@@ -101,9 +119,9 @@ impl<E: Environment> RaftGroup<E> {
     }
 
     /// Handles [`kind::APPLIED`].
-    pub(super) fn handle_applied_request(&self, body: &[u8], replier: Replier) {
+    pub(super) fn handle_applied_request(&self, from: NodeId, body: &[u8], replier: Replier) {
         if body.is_empty() {
-            return self.handle_retained_request(replier);
+            return self.handle_retained_request(from, replier);
         }
         if body == FLUSH_LINKS {
             let raft = self.clone();
@@ -124,20 +142,21 @@ impl<E: Environment> RaftGroup<E> {
         });
     }
 
-    /// Waits for the result of a proposal, and returns a log index that is not before it.
-    async fn wait_settled(&self, proposal: &AtomicU64) -> u64 {
+    /// Waits for the results of the urgent proposals, and returns a log index that is not before them.
+    async fn wait_settled(&self) -> u64 {
         if self.state().wills().storage() == WillStorage::CutOff {
             return 0;
         }
-        self.proposals.progress.settled.wait_applied(proposal.load(Acquire)).await;
-        self.proposals.progress.log_index.load(Acquire)
+        let progress = &self.proposals.progress;
+        progress.settled.wait_applied(progress.urgent.load(Acquire)).await;
+        progress.log_index.load(Acquire)
     }
 
-    /// Sends [`kind::APPLIED`] to all peers, and returns the highest index in their responses.
+    /// Sends [`kind::APPLIED`] to all peers, and returns their responses.
     /// A response shows that this node's earlier frames have arrived. The peer's own use another connection.
-    async fn query_peers(&self, body: Vec<u8>, timeout: Duration) -> u64 {
-        // A peer answers these however far its replica lags.
-        let (mut awaited, shows_progress) = (Vec::new(), body != FLUSH_LINKS && body != PING);
+    async fn query_peers(&self, body: Vec<u8>, timeout: Duration) -> Vec<(NodeId, Bytes)> {
+        // A peer answers `FLUSH_LINKS` however far its replica lags.
+        let (mut awaited, shows_progress) = (Vec::new(), body != FLUSH_LINKS);
         for node in self.links.live() {
             let progress = self.proposals.progress.clone();
             let (sender, receiver) = tokio::sync::oneshot::channel();
@@ -151,16 +170,15 @@ impl<E: Environment> RaftGroup<E> {
                 if shows_progress {
                     lock(&progress.lagging).remove(&node);
                 }
-                let _ =
-                    sender.send(response.ok().and_then(|it| parse_u64s(&it)).map_or(0, |[it]| it));
+                let _ = response.map(|body| sender.send((node, body)));
             });
         }
-        join_all(awaited).await.into_iter().flatten().max().unwrap_or(0)
+        join_all(awaited).await.into_iter().flatten().collect()
     }
 
-    /// Waits until this node's retained messages are committed, and have reached every broker. Returns a log
-    /// index that follows all that have been routed.
-    async fn wait_retained_routed(&self) -> u64 {
+    /// Waits until this node's retained messages are committed, and have reached a node. Returns a log
+    /// index that follows all that have been routed, and 1 if they have arrived or else 0.
+    async fn wait_retained_routed(&self, to: NodeId) -> [u64; 2] {
         let progress = &self.proposals.progress;
         let proposal = progress.retained.load(Acquire);
         let timeout = match self.state().wills().storage() {
@@ -168,25 +186,28 @@ impl<E: Environment> RaftGroup<E> {
             WillStorage::StandAlone => PROPOSE_TIMEOUT,
             // A peer must not mistake a slow log for a failure of this node.
             WillStorage::Replicated => RETAINED_TIMEOUT,
-            WillStorage::CutOff => return 0,
+            WillStorage::CutOff => return [0, 0],
         };
         let flush = async {
-            self.wait_flushed_locally(progress.log_index.load(Acquire)).await;
-            self.query_peers(PING.into(), APPLIED_TIMEOUT).await;
+            self.session_events().flush().await;
+            // The response to `to` uses another connection than the messages.
+            to == self.node_id() || self.links.request(to, kind::APPLIED, PING).await.is_ok()
         };
-        if proposal > progress.routed.load(Acquire)
-            && E::Runtime::timeout(timeout, self.wait_settled(&progress.retained)).await.is_ok()
-            && E::Runtime::timeout(APPLIED_TIMEOUT, flush).await.is_ok()
-        {
-            progress.routed.fetch_max(proposal, AcqRel);
+        let routed = lock(&progress.routed).get(&to).copied().unwrap_or(0);
+        let have_arrived = proposal <= routed
+            || E::Runtime::timeout(timeout, progress.answered.wait_applied(proposal)).await.is_ok()
+                && E::Runtime::timeout(APPLIED_TIMEOUT, flush).await.unwrap_or(false);
+        if have_arrived {
+            lock(&progress.routed).insert(to, proposal);
         }
-        progress.log_index.load(Acquire)
+        [progress.log_index.load(Acquire), have_arrived.into()]
     }
 
-    fn handle_retained_request(&self, replier: Replier) {
+    fn handle_retained_request(&self, from: NodeId, replier: Replier) {
         let raft = self.clone();
         spawn::<E>(async move {
-            replier.reply(&raft.wait_retained_routed().await.to_le_bytes());
+            replier
+                .reply(raft.wait_retained_routed(from).await.map(u64::to_le_bytes).as_flattened());
         });
     }
 }

@@ -39,7 +39,7 @@ pub(super) mod kind {
     pub(in crate::raft) const TRANSFER: u8 = APPEND + 4;
     pub(in crate::raft) const PROPOSE: u8 = APPEND + 5;
     /// Answered when the entry of this index is applied. Without an index, returns one that follows
-    /// the node's pending retained messages; older versions reject that.
+    /// the node's pending retained messages, and whether they have arrived; older versions reject that.
     pub(in crate::raft) const APPLIED: u8 = APPEND + 6;
     /// Requests a read lease. The leader returns the index that the requester must apply.
     pub(in crate::raft) const CONFIRM: u8 = APPEND + 7;

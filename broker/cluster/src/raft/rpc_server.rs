@@ -66,7 +66,7 @@ impl<E: Environment> PeerHandler for RaftService<E> {
         let group = &self.group;
         match kind {
             kind::PROPOSE => group.proposals.enqueue_forwarded(&group.raft, body, replier),
-            kind::APPLIED => group.handle_applied_request(&body, replier),
+            kind::APPLIED => group.handle_applied_request(from, &body, replier),
             kind::ENFORCED => group.policy_barrier.handle_enforced_request(&body, replier),
             kind::ROUTED => group.handle_routed_request(&body, replier),
             kind::TIME => group.time.handle_time_request(replier),

@@ -34,19 +34,21 @@ pub(crate) async fn listen(
     }
 }
 
-/// Joins a shared subscription as its member `number`, and stays until the broker disconnects it.
-pub(crate) async fn join_group(
+/// Subscribes to a prefix, and stays until the broker disconnects it. A client named `GROUP.NUMBER`
+/// joins a shared subscription.
+pub(crate) async fn listen_once(
     cluster: &Cluster,
-    group: &str,
-    number: usize,
+    client: &str,
+    prefix: &'static str,
     random: &mut Random,
     numbers: &Numbers,
 ) {
-    let identity = Identity { client: format!("{group}.{number}").into(), expiry_seconds: None };
+    let identity = Identity { client: client.into(), expiry_seconds: None };
     let mut connection = Connection::open(cluster, &identity, random, numbers).await;
-    connection.subscribe(&[&format!("$share/{group}/{PREFIX}")], QoS::AtLeastOnce);
+    let share = client.split_once('.').map(|(group, _)| format!("$share/{group}/"));
+    connection.subscribe(&[&(share.unwrap_or_default() + prefix)], QoS::AtLeastOnce);
     let (cluster, until) = (cluster.clone(), elapsed() + Duration::from_secs(3600));
-    spawn(async move { stay(&cluster, &identity.client, connection, until, Some(PREFIX)).await });
+    spawn(async move { stay(&cluster, &identity.client, connection, until, Some(prefix)).await });
 }
 
 /// Records and acknowledges messages until the deadline. With a `promised` prefix, also records the

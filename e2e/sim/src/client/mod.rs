@@ -25,7 +25,7 @@ pub(crate) use connect_race::RacingClient;
 pub(crate) use connect_race::hurry;
 pub(crate) use connection::{FOREVER_SECONDS, Numbers};
 pub(crate) use expired_session::leave;
-pub(crate) use live_subscriber::{join_group, listen};
+pub(crate) use live_subscriber::{listen, listen_once};
 pub(crate) use probe::probe;
 pub(crate) use publisher::{PublisherPlan, Topic, publish};
 pub(crate) use retained_reader::read_retained;

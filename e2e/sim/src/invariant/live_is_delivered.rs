@@ -33,6 +33,8 @@ struct Listener {
     received: BTreeSet<MessageId>,
     /// The latest sequence number by member, topic and publisher's connection.
     latest: BTreeMap<(Client, Arc<str>, Connection), u64>,
+    /// The sequence number that arrived last, by topic.
+    last: BTreeMap<Arc<str>, u64>,
     due: BTreeMap<MessageId, Due>,
 }
 
@@ -83,11 +85,19 @@ impl LiveIsDelivered {
         }
     }
 
-    fn received(&mut self, client: &Client, message: &MessageId) -> Result<(), String> {
+    fn received(
+        &mut self,
+        client: &Client,
+        message: &MessageId,
+        is_retained: bool,
+    ) -> Result<(), String> {
         let Some(listener) = self.listeners.get_mut(listener_name(client)) else { return Ok(()) };
         let is_new = listener.received.insert(message.clone());
+        let last = listener.last.insert(Arc::clone(&message.topic), message.seq);
         let Some(&(_, publisher)) = self.sent.get(message) else { return Ok(()) };
-        if !is_new {
+        // The stored value is sent again after an earlier connection's late one.
+        let is_correction = is_retained && last < Some(message.seq);
+        if !is_new && !is_correction {
             return Err(format!("{message} has reached {client} twice"));
         }
         let key = (client.clone(), Arc::clone(&message.topic), publisher);
@@ -161,7 +171,9 @@ impl Invariant for LiveIsDelivered {
                 self.sent.remove(message);
             }
             Event::Acknowledged { message, .. } => self.acknowledged(message),
-            Event::Received { client, message, .. } => self.received(client, message)?,
+            Event::Received { client, message, is_retained, .. } => {
+                self.received(client, message, *is_retained)?
+            }
             _ => {}
         }
         if elapsed() < self.checked_at + WAY / 20 { Ok(()) } else { self.check_deadlines() }

@@ -1,5 +1,7 @@
 //! Drives the peers' channels: heartbeats, giving up on a peer, and fencing for a link that is down.
 
+use std::collections::BTreeSet;
+
 use broker_core::cluster_state::Feature;
 use broker_core::interest::PeerReach;
 use broker_core::types::{Millis, NodeId};
@@ -157,6 +159,12 @@ impl<E: Environment> HubState<E> {
         let now = self.clock.now();
         let down = self.member_channels().filter(|(_, it)| it.down_millis(now) >= FENCE_MILLIS);
         down.map(|(node, _)| node).collect()
+    }
+
+    /// Whether these are all the nodes from which messages are still expected.
+    pub(in crate::hub) fn includes_all_senders(&self, nodes: &BTreeSet<NodeId>) -> bool {
+        nodes.contains(&self.this)
+            && self.channels.iter().all(|(node, it)| it.is_given_up() || nodes.contains(node))
     }
 
     /// Whether a barrier would overtake batches that are about to be resent.

@@ -26,6 +26,8 @@ pub enum BarrierKind {
 pub struct Barrier {
     /// What it waits for.
     pub kind: BarrierKind,
+    /// Set by the driver if it skipped a broker, whose messages may still arrive.
+    pub is_partial: bool,
     number: u64,
 }
 
@@ -50,6 +52,8 @@ pub(super) enum AfterBarrier {
 pub(super) struct Barriers {
     issued: u64,
     pub(super) passed: u64,
+    /// The last one that skipped no broker.
+    pub(super) complete: u64,
     waiting: VecDeque<(u64, AfterBarrier)>,
 }
 
@@ -66,9 +70,13 @@ impl Barriers {
 
 impl Engine {
     /// Completes [`Effect::Barrier`], and all earlier barriers of its kind.
-    pub fn on_barrier_passed(&mut self, now: Millis, Barrier { kind, number }: Barrier) {
+    pub fn on_barrier_passed(&mut self, now: Millis, barrier: Barrier) {
+        let Barrier { kind, is_partial, number } = barrier;
         let barriers = self.order.barriers(kind);
         barriers.passed = barriers.passed.max(number);
+        if !is_partial {
+            barriers.complete = barriers.complete.max(number);
+        }
         while let Some((_, action)) =
             self.order.barriers(kind).waiting.pop_front_if(|it| it.0 <= number)
         {
@@ -109,7 +117,7 @@ impl Sequencing<'_> {
                 && (kind != BarrierKind::Global || barriers.passed == barriers.issued)
             {
                 barriers.issued = number;
-                let barrier = Barrier { kind, number };
+                let barrier = Barrier { kind, is_partial: false, number };
                 match kind {
                     BarrierKind::Outbound => self.order.held.push_barrier(barrier),
                     BarrierKind::Retained | BarrierKind::Global => {

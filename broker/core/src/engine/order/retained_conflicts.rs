@@ -151,7 +151,9 @@ impl RetainedConflicts {
             match value.checked {
                 _ if is_current && !value.is_contested => return false,
                 Some((_, barrier)) if barrier > barriers.passed || !is_settled(audience) => {}
-                Some((change, _)) if change == current.number => {
+                Some((change, barrier))
+                    if change == current.number && barrier <= barriers.complete =>
+                {
                     match conflicts.last_mut() {
                         _ if is_current => {}
                         Some(last) if last.topic == *topic => last.audiences.push(audience),

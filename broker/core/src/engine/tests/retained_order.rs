@@ -439,3 +439,21 @@ fn a_value_at_another_qos_waits_although_no_durable_subscriber_is_known() {
     retain_at_qos1(&mut left, p, "2");
     assert!(left.engine.has_paused_input(p));
 }
+
+#[test]
+fn a_value_is_not_resent_after_a_barrier_that_skipped_a_broker() {
+    let mut rig = stalled(WillStorage::StandAlone);
+    let (p, a) = (rig.client("p"), rig.client("a"));
+    rig.subscribe(a, "t", AtMostOnce);
+    retain(&mut rig, p, "1");
+    ["1", "2"].iter().for_each(|payload| store(&rig, "t", payload));
+    rig.answers.barriers = false;
+    for (is_partial, expected) in [(true, 1), (false, 2)] {
+        rig.wait(100);
+        let mut barrier = rig.barriers.pop().unwrap();
+        barrier.is_partial = is_partial;
+        rig.engine.on_barrier_passed(rig.now, barrier);
+        rig.wait(100);
+        assert_eq!(rig.numbers(a), [expected]);
+    }
+}
