@@ -377,7 +377,7 @@ impl Router {
         route
     }
 
-    #[inline]
+    #[inline(always)]
     pub(crate) fn put_route(&mut self, route: Box<Route>) {
         self.cache.put(route);
     }

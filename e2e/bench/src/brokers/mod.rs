@@ -93,10 +93,13 @@ impl Brokers {
         brokers.run(settings)
     }
 
-    /// As [`Self::start`], with each broker started through a `wrapper` command.
-    pub(crate) fn start_under(settings: &ClusterSettings, wrapper: &[&str]) -> Result<Self> {
+    /// As [`Self::start`], with each launcher changed by `wrapper`.
+    pub(crate) fn start_under(
+        settings: &ClusterSettings,
+        wrapper: fn(test_kit::Launcher) -> test_kit::Launcher,
+    ) -> Result<Self> {
         let mut brokers = Self::prepare(settings, "")?;
-        let wrap = |it: Node| Node { launcher: it.launcher.under(wrapper), ..it };
+        let wrap = |it: Node| Node { launcher: wrapper(it.launcher), ..it };
         brokers.nodes = brokers.nodes.into_iter().map(wrap).collect();
         brokers.run(settings)
     }

@@ -8,9 +8,11 @@ use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 use test_kit::Launcher;
 
-/// The command that runs a broker.
-pub(super) const VALGRIND: &[&str] =
-    &["valgrind", "--tool=callgrind", "--callgrind-out-file=count", "--fair-sched=yes"];
+/// Runs a broker under callgrind, which writes its dumps to the broker's directory.
+pub(super) fn under_callgrind(launcher: Launcher) -> Launcher {
+    let file = format!("--callgrind-out-file={}", launcher.path("count").display());
+    launcher.under(&["valgrind", "--tool=callgrind", &file, "--fair-sched=yes"])
+}
 
 /// Enabling the console opens the admin API socket.
 pub(super) const CONSOLE: &str = "[console]\nlisten = \"127.0.0.1:0\"\n";
@@ -28,7 +30,7 @@ impl ProfiledBroker {
         let program = program.canonicalize().with_context(|| program.display().to_string())?;
         // The broker checks an ACL for each message.
         let settings = "workers = 1\n[policy]\nacl_file = 'acl'";
-        let mut launcher = Launcher::new(program).under(VALGRIND).graceful().standalone(settings);
+        let mut launcher = under_callgrind(Launcher::new(program)).graceful().standalone(settings);
         launcher.append(&format!("limits.connections_per_second = 1000000\n{more}"));
         launcher.write("acl", "topic readwrite bench/#\n");
         launcher.listen(&["run", "--config", "broker.toml"]).context("is valgrind installed?")?;

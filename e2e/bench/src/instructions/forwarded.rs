@@ -5,7 +5,7 @@ use std::path::Path;
 use anyhow::{Context, Result};
 use mqtt_client::{Options, QoS};
 
-use super::callgrind::{VALGRIND, take_count};
+use super::callgrind::{take_count, under_callgrind};
 use super::workload::{Clients, Traffic, open, subscribe};
 use crate::brokers::{Brokers, ClusterSettings, loopback};
 
@@ -19,7 +19,7 @@ pub(super) fn count(binaries: &Path, qos: QoS, rounds: u32) -> Result<f64> {
     let dir = tempfile::tempdir().context("cannot create a temporary directory")?;
     let (program, places) = (binaries.join("mqtt-broker"), loopback(2, dir.path()));
     let settings = ClusterSettings { program, dir: dir.path().to_owned(), places, workers: 1 };
-    let Brokers { nodes, login, .. } = &Brokers::start_under(&settings, VALGRIND)?;
+    let Brokers { nodes, login, .. } = &Brokers::start_under(&settings, under_callgrind)?;
     let connect = |ordinal: usize, client_id| {
         let password = login.password.as_deref().map(str::as_bytes);
         open(nodes[ordinal].plain, &Options::new(client_id).login(Some(&login.username), password))

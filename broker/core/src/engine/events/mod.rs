@@ -104,12 +104,16 @@ impl RaftAccess {
     }
 
     /// Whether messages must name their publisher, for the events about their delivery.
-    #[inline]
+    #[inline(always)]
     pub(super) fn wants_authors(&mut self) -> bool {
-        self.has_feeds()
-            && [Event::Delivered, Event::Acked, Event::DeliveryDropped]
-                .into_iter()
-                .any(|it| self.wants_event(it))
+        self.has_feeds() && self.wants_delivery_events()
+    }
+
+    #[inline(never)]
+    fn wants_delivery_events(&mut self) -> bool {
+        [Event::Delivered, Event::Acked, Event::DeliveryDropped]
+            .into_iter()
+            .any(|it| self.wants_event(it))
             && self.store().is_some_and(|it| it.has_feature(Feature::MessageAuthors))
     }
 

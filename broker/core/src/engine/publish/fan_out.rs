@@ -104,6 +104,7 @@ impl Routing<'_> {
 }
 
 impl Deliveries<'_> {
+    #[inline(always)]
     pub(in crate::engine) fn deliver_to_all(
         &mut self,
         now: Millis,
