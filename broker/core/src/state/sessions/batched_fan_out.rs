@@ -15,6 +15,7 @@ use super::queue_ledger::QueueLedger;
 use super::record::SessionRecord;
 use super::shard::{EnqueueCount, Incoming, active_entry, delivery_options};
 use super::subscription_index::IndexEntry;
+use crate::budget::{Budget, Load, Reserve};
 use crate::cluster_state::Feature;
 use crate::codec::packet::SubscriptionOptions;
 use crate::message_store::StoredMessage;
@@ -96,6 +97,16 @@ impl Broadcasts {
         unqueued.map(|one| one.message.bytes() as u64).sum()
     }
 
+    /// Whether the total limit admits another. Beyond it, those up to this size count as one owner,
+    /// so that large ones leave the reserves to small queues. One of any size is admitted.
+    fn admits(&self, budget: &Budget, bytes: u64) -> bool {
+        let sizes = self.waiting.iter().map(|it| it.message.bytes() as u64);
+        let mut held = sizes.filter(|it| *it <= bytes).map(Load::one).peekable();
+        budget.is_within_limit()
+            || held.peek().is_none()
+            || budget.admits(held.fold(Load::one(bytes), |sum, it| sum + it), Reserve::Last)
+    }
+
     pub(in crate::state) fn on_session_ended(&mut self, session: &SessionKey) {
         self.served.take(session);
     }
@@ -148,6 +159,13 @@ impl Applier<'_> {
         body: &Arc<Message>,
         owed: u64,
     ) -> EnqueueCount {
+        // With refusing queues, its room has been checked already.
+        let limits = incoming.limits;
+        if !limits.refuses
+            && !self.bookkeeping.broadcasts.admits(&limits.budget, body.bytes() as u64)
+        {
+            return EnqueueCount { full: owed, ..EnqueueCount::default() };
+        }
         while self.bookkeeping.broadcasts.is_full() {
             let left = self.bookkeeping.broadcasts.waiting[0].owed;
             if left > self.store.batch_size {
@@ -367,6 +385,17 @@ mod tests {
                 copies * message("all/x", &payload, QOS).bytes() as u64 + 16;
             let outcomes = [(); 2].map(|()| machine.publish("all/x", &payload, QOS));
             assert_eq!(outcomes, [OperationOutcome::Done, OperationOutcome::Full]);
+        }
+    }
+
+    #[test]
+    fn large_pending_broadcasts_leave_the_reserves_to_small_messages() {
+        let (mut machine, large) = (fleet(FEATURE_LEVEL_MAX), "x".repeat(3_000));
+        machine.limits.bytes_total_max = 64_000;
+        let outcomes = [(); 30].map(|()| machine.publish("all/x", &large, QOS));
+        assert_eq!(outcomes.iter().filter(|it| **it == OperationOutcome::Done).count(), 21);
+        for _ in 0..100 {
+            assert_eq!(machine.publish("all/x", "0123456789", QOS), OperationOutcome::Done);
         }
     }
 
