@@ -41,6 +41,8 @@ pub(crate) struct Features {
     pub(crate) devices: bool,
     /// Abandoned sessions fill the total queue limit.
     pub(crate) neighbours: bool,
+    /// Retained values change so often that one is usually in transit.
+    pub(crate) frequent_values: bool,
 }
 
 /// A message lifetime longer than any run, so that only a wrong clock reaches it.
@@ -75,6 +77,7 @@ impl Features {
                 .copied(),
             devices: random.percent(50),
             neighbours: !in_memory && !archive && random.percent(60),
+            frequent_values: random.percent(25),
         }
     }
 }

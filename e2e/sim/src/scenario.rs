@@ -145,7 +145,7 @@ pub(crate) fn start_publishers(cluster: &Cluster, random: &mut Random, numbers: 
             .collect(),
         // Each value is sent only once the previous one's outcome is known.
         window: 1,
-        pause: if random.percent(25) { 20 } else { 400 },
+        pause: if cluster.features.frequent_values { 20 } else { 400 },
         leaves_percent: 0,
     });
     plans.push(PublisherPlan {
