@@ -42,7 +42,8 @@ async fn wait_barrier<E: Environment>(
     if let Some(nodes) = raft.wait_barrier(kind).await {
         return core.upgrade().is_some_and(|core| lock(&core).includes_all_senders(&nodes));
     }
-    if is_resending() {
+    // Acknowledgements must not wait for a broker that has crashed.
+    if kind != BarrierKind::Forwarded && is_resending() {
         let resent = async {
             while is_resending() {
                 E::Runtime::sleep(RESEND_POLL).await;

@@ -46,6 +46,8 @@ pub(super) struct Progress {
     retained: AtomicU64,
     /// How many of those have had their results sent to the workers, which then route the messages.
     answered: AppliedIndex,
+    /// A log index that is not before those.
+    answered_index: AtomicU64,
     /// By node, how many of those have reached it.
     routed: Mutex<BTreeMap<NodeId, u64>>,
     /// The last one with a result.
@@ -53,8 +55,9 @@ pub(super) struct Progress {
     /// The last entry that the proposer has committed.
     pub(super) log_index: AtomicU64,
     pub(super) intake: Intake,
-    /// Peers that have missed a barrier. Barriers skip them until they respond in time again.
-    lagging: Mutex<BTreeSet<NodeId>>,
+    /// Peers that have missed a barrier, and whether that waited for their replica. Such barriers skip them
+    /// until they respond in time again.
+    lagging: Mutex<BTreeSet<(NodeId, bool)>>,
 }
 
 impl<E: Environment> RaftGroup<E> {
@@ -70,7 +73,8 @@ impl<E: Environment> RaftGroup<E> {
 
     /// Records that the result of such a proposal has been sent to its worker.
     pub(crate) async fn record_retained_result(&self, number: u64) {
-        let answered = &self.proposals.progress.answered;
+        let Progress { answered, answered_index, log_index, .. } = &*self.proposals.progress;
+        answered_index.fetch_max(log_index.load(Acquire), AcqRel);
         answered.wait_applied(number - 1).await;
         answered.set(number);
     }
@@ -81,6 +85,7 @@ impl<E: Environment> RaftGroup<E> {
         let applied = || self.machine.watch_applied().get();
         match kind {
             BarrierKind::Retained => return Some(self.wait_retained_arrived().await),
+            BarrierKind::Forwarded => _ = self.query_peers(PING.into(), APPLIED_TIMEOUT).await,
             BarrierKind::Global => {
                 // A peer must not be taken for lagging because it waits for another.
                 let peers = self.query_peers(FLUSH_LINKS.into(), APPLIED_TIMEOUT * 3);
@@ -155,21 +160,18 @@ impl<E: Environment> RaftGroup<E> {
     /// Sends [`kind::APPLIED`] to all peers, and returns their responses.
     /// A response shows that this node's earlier frames have arrived. The peer's own use another connection.
     async fn query_peers(&self, body: Vec<u8>, timeout: Duration) -> Vec<(NodeId, Bytes)> {
-        // A peer answers `FLUSH_LINKS` however far its replica lags.
-        let (mut awaited, shows_progress) = (Vec::new(), body != FLUSH_LINKS);
+        let (mut awaited, needs_replica) = (Vec::new(), body != FLUSH_LINKS && body != PING);
         for node in self.links.live() {
-            let progress = self.proposals.progress.clone();
+            let (progress, peer) = (self.proposals.progress.clone(), (node, needs_replica));
             let (sender, receiver) = tokio::sync::oneshot::channel();
-            awaited.extend((!lock(&progress.lagging).contains(&node)).then_some(receiver));
+            awaited.extend((!lock(&progress.lagging).contains(&peer)).then_some(receiver));
             let request = self.links.request(node, kind::APPLIED, &body);
             spawn::<E>(async move {
                 let Ok(response) = E::Runtime::timeout(timeout, request).await else {
-                    lock(&progress.lagging).insert(node);
+                    lock(&progress.lagging).insert(peer);
                     return;
                 };
-                if shows_progress {
-                    lock(&progress.lagging).remove(&node);
-                }
+                lock(&progress.lagging).remove(&peer);
                 let _ = response.map(|body| sender.send((node, body)));
             });
         }
@@ -200,7 +202,7 @@ impl<E: Environment> RaftGroup<E> {
         if have_arrived {
             lock(&progress.routed).insert(to, proposal);
         }
-        [progress.log_index.load(Acquire), have_arrived.into()]
+        [progress.answered_index.load(Acquire), have_arrived.into()]
     }
 
     fn handle_retained_request(&self, from: NodeId, replier: Replier) {

@@ -12,6 +12,8 @@ pub(crate) struct Flow {
     pub(crate) forwarded: u64,
     /// The same for QoS 0 only.
     pub(crate) forwarded_qos0: u64,
+    /// The first barrier that follows its last retained message, in a cluster.
+    pub(crate) retained: u64,
     /// Whether its next packet could overtake a retained copy in its own queue, or its earlier will.
     pub(crate) needs_barrier: bool,
     /// Whether the retained lookups in its session wait for a barrier.

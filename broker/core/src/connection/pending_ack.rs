@@ -22,6 +22,19 @@ pub(crate) struct PendingAck {
     pub(crate) reason_code: ReasonCode,
     /// The Raft proposal that it awaits.
     pub(crate) proposal: Option<ProposalId>,
+    /// Whether it also awaits a barrier that follows the message's delivery.
+    pub(crate) awaits_barrier: bool,
+}
+
+impl PendingAck {
+    /// An acknowledgement that awaits nothing.
+    pub(crate) const fn new(kind: AckKind, packet_id: PacketId, reason_code: ReasonCode) -> Self {
+        Self { kind, packet_id, reason_code, proposal: None, awaits_barrier: false }
+    }
+
+    pub(crate) const fn is_ready(&self) -> bool {
+        self.proposal.is_none() && !self.awaits_barrier
+    }
 }
 
 /// Acknowledgements queued behind an uncommitted one. Bounded by the server's Receive Maximum or,
@@ -74,6 +87,13 @@ impl PendingAcks {
         }
     }
 
+    /// Records that the first barrier that an acknowledgement awaits has passed.
+    pub(crate) fn pass_barrier(&mut self) {
+        if let Some(ack) = self.queue.iter_mut().find(|ack| ack.awaits_barrier) {
+            ack.awaits_barrier = false;
+        }
+    }
+
     /// The kind of acknowledgement that awaits `proposal`.
     pub(crate) fn kind_of(&self, proposal: ProposalId) -> Option<AckKind> {
         self.queue.iter().find(|ack| ack.proposal == Some(proposal)).map(|ack| ack.kind)
@@ -81,11 +101,7 @@ impl PendingAcks {
 
     /// Pops the first acknowledgement if it is ready.
     pub(crate) fn pop_ready(&mut self) -> Option<PendingAck> {
-        if self.queue.front()?.proposal.is_some() {
-            return None;
-        }
-        let ack = self.queue.pop_front()?;
-        Some(ack)
+        self.queue.pop_front_if(|ack| ack.is_ready())
     }
 
     /// The PUBRECs of messages that are refused, or wait for their commit.
@@ -109,10 +125,8 @@ mod tests {
     fn an_ack_waits_for_earlier_acks() {
         let id = |value| PacketId::new(value).unwrap();
         let ack = |value, proposal| PendingAck {
-            kind: AckKind::PubAck,
-            packet_id: id(value),
-            reason_code: ReasonCode::Success,
             proposal,
+            ..PendingAck::new(AckKind::PubAck, id(value), ReasonCode::Success)
         };
         let mut acks = PendingAcks::default();
         acks.push(ack(1, Some(ProposalId(1))));

@@ -266,12 +266,8 @@ impl Lookups<'_> {
         message: &RetainedMessage,
         journal: Option<&RetainedJournal>,
     ) -> bool {
-        let is_skipped = self.should_withhold(message)
-            || self.sessions.get(slot).is_some_and(|it| it.receives_live(cursor, message, journal));
-        if !is_skipped {
-            self.forget_conflict(slot, message.topic());
-        }
-        is_skipped
+        self.should_withhold(message)
+            || self.sessions.get(slot).is_some_and(|it| it.receives_live(cursor, message, journal))
     }
 
     /// Whether to withhold (and count) a message whose publisher is no longer authorised.

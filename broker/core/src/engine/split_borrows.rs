@@ -119,14 +119,15 @@ view! {
 view! {
     /// Keeps the session table and the router in step when sessions or Subscriptions change.
     registry for Engine, Sharing<'_>, Proposals<'_> => Registry {
-        config; mut connections, sessions, counters, router
+        config; mut connections, sessions, counters, router, order
     }
 }
 view! {
     /// Chooses a member of a Shared Subscription and delivers a message to it.
     sharing for Engine, Balancing<'_>, Routing<'_> => Sharing {
         config, readers;
-        mut connections, sessions, counters, frames, effects, router, random, forwards, durable
+        mut connections, sessions, counters, frames, effects, router, random, forwards, durable,
+        order
     }
 }
 view! {
@@ -181,7 +182,7 @@ view! {
     balancing for Engine => Balancing {
         config, policy, readers;
         mut connections, sessions, counters, frames, effects, router, random, forwards, durable,
-        balancer
+        order, balancer
     }
 }
 view! {
@@ -255,6 +256,6 @@ view! {
 view! {
     /// Responds to a PUBLISH.
     acknowledgements for Engine => Acknowledgements {
-        config; mut connections, sessions, counters, frames, durable, proposals
+        config; mut connections, sessions, counters, frames, durable, proposals, order
     }
 }

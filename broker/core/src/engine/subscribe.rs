@@ -320,7 +320,12 @@ impl Registry<'_> {
         let subscription = Subscription { filter, ..subscription };
         let mut added = Added { subscription: subscription.clone(), is_new: false, seq };
         let Some(session) = self.sessions.get_mut(slot) else { return added };
-        match session.subscription_index(&subscription.filter) {
+        let at = session.subscription_index(&subscription.filter);
+        let replaced = at.and_then(|at| session.subscriptions.get(at));
+        if replaced.is_none_or(|it| it.options.qos != subscription.options.qos) {
+            self.order.conflicts.record_subscription(slot, &subscription.filter);
+        }
+        match at {
             Some(at) => {
                 session.subscriptions.replace(at, subscription);
             }

@@ -7,7 +7,6 @@ use std::sync::Arc;
 use crate::recent_map::RecentMap;
 use crate::retained::payload_digest;
 use crate::router::hash_topic;
-use crate::topic::matches;
 
 /// How many topics are remembered at least. Older values are committed by then.
 const TOPICS_MAX: usize = 2_048;
@@ -34,7 +33,7 @@ pub(crate) struct NewSubscriptions {
     values: RecentMap<(u32, LastValue), TOPICS_MAX>,
     /// The end of a durable session's queue at its last SUBSCRIBE.
     pub(crate) first_seq: Option<u64>,
-    /// A durable session's filters whose change from QoS 0 is being committed.
+    /// A durable session's filters that are being committed at QoS 1 or 2.
     pub(crate) upgrading: BTreeSet<Arc<str>>,
 }
 
@@ -49,13 +48,8 @@ impl NewSubscriptions {
         self.values.insert(hash_topic(topic), (self.latest, value));
     }
 
-    /// Whether a topic's values may be in the durable queue, although they still match at QoS 0.
-    pub(crate) fn is_upgrading(&self, topic: &str) -> bool {
-        self.upgrading.iter().any(|filter| matches(filter, topic))
-    }
-
-    /// Decides whether such a value is delivered live. Only a deletion is, and only once, because the
-    /// lookup sends any other value that the queue lacks.
+    /// Decides whether a value is delivered live while its subscription changes from QoS 0. Only a deletion
+    /// is, and only once, because the lookup sends any other value that the queue lacks.
     pub(crate) fn admit_upgrading(&mut self, topic: &str, digest: u64) -> bool {
         let last = self.last_since(0, topic);
         let is_admitted = digest == payload_digest(b"") && last != Some(LastValue::Queued(digest));

@@ -64,6 +64,7 @@ impl Sequencing<'_> {
             order.global.request(AfterBarrier::Answer(id, journal.latest()));
             return Err(Interrupt::Blocked(PauseReason::Order));
         }
+        flow.retained = order.outbound.next_number();
         let key = hash_topic(publish.topic) ^ payload_digest(publish.payload);
         order.values.own.insert(key, publish.qos == QoS::AtMostOnce);
         Ok(())

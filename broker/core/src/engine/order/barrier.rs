@@ -15,6 +15,8 @@ use crate::types::{ClientId, ConnectionId, Millis};
 pub enum BarrierKind {
     /// Every broker has applied this node's proposals, and delivered its forwarded messages.
     Outbound,
+    /// Every broker has received this node's forwarded messages.
+    Forwarded,
     /// This node has applied every broker's retained messages, and received their live copies.
     Retained,
     /// Every broker has applied the entries that this node has, and received all forwarded messages.
@@ -39,6 +41,8 @@ pub(super) enum AfterBarrier {
     /// Retry a retained message. The barrier follows this change of the retained store.
     Answer(ConnectionId, u64),
     Lookups(PendingLookups),
+    /// Acknowledge a message that was held.
+    Acknowledge(ConnectionId),
     /// The requester compares barrier numbers.
     Nothing,
     /// Propose the will and the other last operations of a closed connection.
@@ -87,6 +91,12 @@ impl Engine {
                     self.resume_in_order(now, id);
                 }
                 AfterBarrier::Lookups(pending) => self.continue_lookups(now, pending),
+                AfterBarrier::Acknowledge(id) => {
+                    let acks = self.connections.get_mut(id).and_then(|it| it.pending_acks.as_mut());
+                    acks.into_iter().for_each(|it| it.pass_barrier());
+                    self.deliveries().send_ready_acks(id);
+                    self.try_resume(now, id);
+                }
                 AfterBarrier::Nothing => {}
                 AfterBarrier::Propose(client_id, operations) => {
                     self.durable.propose_deferred(operations);
@@ -109,20 +119,19 @@ impl Sequencing<'_> {
     /// Passes the requested barriers to the driver, after this iteration's proposals.
     #[inline]
     pub(in crate::engine) fn issue_barriers(&mut self) {
-        for kind in [BarrierKind::Outbound, BarrierKind::Retained, BarrierKind::Global] {
+        use BarrierKind::{Forwarded, Global, Outbound, Retained};
+        for kind in [Outbound, Forwarded, Retained, Global] {
             let barriers = self.order.barriers(kind);
             if let Some(&(number, _)) = barriers.waiting.back()
                 && number > barriers.issued
                 // Each takes a request between every two brokers.
-                && (kind != BarrierKind::Global || barriers.passed == barriers.issued)
+                && (kind != Global || barriers.passed == barriers.issued)
             {
                 barriers.issued = number;
                 let barrier = Barrier { kind, is_partial: false, number };
                 match kind {
-                    BarrierKind::Outbound => self.order.held.push_barrier(barrier),
-                    BarrierKind::Retained | BarrierKind::Global => {
-                        self.effects.push(Effect::Barrier(barrier))
-                    }
+                    Outbound | Forwarded => self.order.held.push_barrier(barrier),
+                    Retained | Global => self.effects.push(Effect::Barrier(barrier)),
                 }
             }
         }
@@ -131,9 +140,16 @@ impl Sequencing<'_> {
 }
 
 impl Order {
+    /// Requests the barrier that a connection's latest acknowledgement awaits.
+    #[inline(never)]
+    pub(in crate::engine) fn delay_acknowledgement(&mut self, id: ConnectionId) {
+        self.forwarded.request(AfterBarrier::Acknowledge(id));
+    }
+
     const fn barriers(&mut self, kind: BarrierKind) -> &mut Barriers {
         match kind {
             BarrierKind::Outbound => &mut self.outbound,
+            BarrierKind::Forwarded => &mut self.forwarded,
             BarrierKind::Retained => &mut self.retained,
             BarrierKind::Global => &mut self.global,
         }

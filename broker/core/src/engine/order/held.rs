@@ -128,6 +128,8 @@ impl HeldMessages {
             self.messages.first_key_value().is_none_or(|(first, _)| first.0 > it.0)
         };
         while let Some((_, barrier)) = self.barriers.pop_front_if(is_due) {
+            // It includes the earlier ones of its kind.
+            effects.pop_if(|it| matches!(it, Effect::Barrier(last) if last.kind == barrier.kind));
             effects.push(Effect::Barrier(barrier));
         }
     }

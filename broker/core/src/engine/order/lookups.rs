@@ -136,15 +136,12 @@ impl Session {
         }
     }
 
-    /// Records the subscriptions of a proposed SUBSCRIBE that replace one at QoS 0 and have a lookup.
+    /// Records the subscriptions of a proposed SUBSCRIBE that use the durable queue and have a lookup.
     pub(in crate::engine) fn begin_upgrades(&mut self, proposed: &[SubscriptionState]) {
+        let Some(new) = &mut self.new_subscriptions else { return };
         for SubscriptionState { filter, options, .. } in proposed {
-            let replaced =
-                self.subscription_index(filter).and_then(|at| self.subscriptions.get(at));
             if options.qos != QoS::AtMostOnce
                 && options.retain_handling == RetainHandling::SendAtSubscribe
-                && replaced.is_some_and(|it| it.options.qos == QoS::AtMostOnce)
-                && let Some(new) = &mut self.new_subscriptions
             {
                 new.upgrading.insert(Arc::clone(filter));
             }
@@ -157,8 +154,10 @@ impl Session {
         let at = self.subscription_index(&committed.filter);
         let replaced = at.and_then(|at| self.subscriptions.get(at)).map(|it| it.options.qos);
         let new = self.new_subscriptions.as_mut()?;
-        new.upgrading.remove(&committed.filter);
         let qos = committed.options.qos;
+        if qos != QoS::AtMostOnce {
+            new.upgrading.remove(&committed.filter);
+        }
         (qos == QoS::AtMostOnce && replaced > Some(qos)).then(|| new.begin())
     }
 
@@ -236,7 +235,14 @@ impl Deliveries<'_> {
         let Some(session) = self.sessions.get_mut(target.session) else { return true };
         let connection = self.connections.of_session(session);
         let Some(new) = &mut session.new_subscriptions else { return true };
-        if publish.qos != QoS::AtMostOnce && new.is_upgrading(publish.topic) {
+        // The value may be in the durable queue, although it still matches at QoS 0.
+        let is_upgrading = |it: &Subscription| {
+            it.options.qos == QoS::AtMostOnce && new.upgrading.contains(&it.filter)
+        };
+        if publish.qos != QoS::AtMostOnce
+            && !new.upgrading.is_empty()
+            && session.subscriptions.matching(publish.topic).any(is_upgrading)
+        {
             return new.admit_upgrading(publish.topic, payload_digest(publish.payload));
         }
         let bytes_max = self.config.mqtt.output_bytes_max;

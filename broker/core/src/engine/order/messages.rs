@@ -93,8 +93,11 @@ impl Sequencing<'_> {
         // Validation may change the topic.
         let is_durable = route.has_durable() || !matches!(route.checks, RouteChecks::None);
         self.router.put_route(route);
-        // A durable subscription that is not applied here yet must also end with the last value.
-        is_durable || publish.retain && self.order.is_clustered
+        // A retained message also enters the queues of subscriptions that are not applied here yet.
+        let last_retained = self.connections.flow(id).map_or(0, |it| it.retained);
+        is_durable
+            || self.order.is_clustered && publish.retain
+            || last_retained > self.order.outbound.passed
     }
 
     /// Records that a connection's message was forwarded. Within one broker, only a durable

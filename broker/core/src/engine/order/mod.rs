@@ -35,6 +35,7 @@ use crate::types::ConnectionId;
 #[derive(Default)]
 pub(super) struct Order {
     outbound: barrier::Barriers,
+    forwarded: barrier::Barriers,
     retained: barrier::Barriers,
     global: barrier::Barriers,
     values: answers::RecentValues,

@@ -5,6 +5,7 @@
 //! shows that no other is in transit, the engine sends the current one again.
 
 use std::collections::BTreeMap;
+use std::hash::BuildHasher;
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
@@ -14,7 +15,7 @@ use crate::codec::packet::{Publish, PublishProperties};
 use crate::engine::Engine;
 use crate::engine::durable::RaftAccess;
 use crate::engine::outgoing::Outgoing;
-use crate::engine::split_borrows::Lookups;
+use crate::recent_map::RecentMap;
 use crate::retained::payload_digest;
 use crate::router::{Message, OwnMessages, Target, hash_topic};
 use crate::session::{SessionSlot, Sessions};
@@ -43,12 +44,21 @@ pub(in crate::engine) struct RetainedConflicts {
     values: BTreeMap<(u64, Audience), DeliveredValue>,
     bytes: usize,
     next_check: Millis,
+    /// The numbers of the subscriptions that were added meanwhile, by session and filter.
+    subscriptions: RecentMap<u64, 4_096>,
+    last_subscription: u64,
+}
+
+fn subscription_key(slot: SessionSlot, filter: &str) -> u64 {
+    foldhash::fast::FixedState::default().hash_one((slot, filter))
 }
 
 struct DeliveredValue {
     topic: Box<str>,
     digest: u64,
     at: Millis,
+    /// Later subscriptions have not received it, and look up the current value.
+    last_subscription: u64,
     /// Whether a different value preceded it, or may follow it from a durable queue.
     is_contested: bool,
     /// The number of the topic's last change, and of a barrier that follows it.
@@ -56,8 +66,9 @@ struct DeliveredValue {
 }
 
 impl DeliveredValue {
-    const fn replace(&mut self, now: Millis, digest: u64) {
+    const fn replace(&mut self, now: Millis, digest: u64, last_subscription: u64) {
         self.is_contested |= self.digest != digest;
+        self.last_subscription = last_subscription;
         (self.digest, self.at, self.checked) = (digest, now, None);
     }
 }
@@ -66,13 +77,35 @@ impl DeliveredValue {
 struct Conflict {
     topic: Box<str>,
     digest: u64,
-    /// Sorted.
-    audiences: Vec<Audience>,
+    /// Each with its [`DeliveredValue::last_subscription`].
+    audiences: BTreeMap<Audience, u64>,
 }
 
 impl RetainedConflicts {
     pub(in crate::engine) fn next_check(&self) -> Option<Millis> {
         (!self.values.is_empty()).then_some(self.next_check)
+    }
+
+    /// Records a subscription that is new, or has a new QoS.
+    pub(in crate::engine) fn record_subscription(&mut self, slot: SessionSlot, filter: &str) {
+        if !self.values.is_empty() {
+            self.last_subscription += 1;
+            self.subscriptions.insert(subscription_key(slot, filter), self.last_subscription);
+        }
+    }
+
+    /// Whether a session has matched a topic since the subscription with this number.
+    fn was_subscribed(
+        &self,
+        sessions: &Sessions,
+        slot: SessionSlot,
+        topic: &str,
+        last: u64,
+    ) -> bool {
+        let number = |filter: &str| self.subscriptions.get(subscription_key(slot, filter));
+        sessions.get(slot).is_some_and(|session| {
+            session.subscriptions.matching(topic).any(|it| number(&it.filter) <= Some(last))
+        })
     }
 
     /// Records the live delivery of a retained value. Nothing is resent after one that was not stored.
@@ -103,11 +136,17 @@ impl RetainedConflicts {
             if !is_stored || overtakes {
                 self.values.remove(&(hash, audience));
             } else if let Some(known) = self.values.get_mut(&(hash, audience)) {
-                known.replace(now, digest);
+                known.replace(now, digest, self.last_subscription);
             } else if self.bytes < bytes_max {
                 self.bytes += publish.topic.len() + ENTRY_BYTES;
-                let (topic, is_contested) = (publish.topic.into(), audience.is_some());
-                let value = DeliveredValue { topic, digest, at: now, is_contested, checked: None };
+                let value = DeliveredValue {
+                    topic: publish.topic.into(),
+                    digest,
+                    at: now,
+                    last_subscription: self.last_subscription,
+                    is_contested: audience.is_some(),
+                    checked: None,
+                };
                 self.values.insert((hash, audience), value);
             }
         }
@@ -128,7 +167,7 @@ impl RetainedConflicts {
             && let key = (hash_topic(publish.topic), Some((slot, session.serial)))
             && let Some(known) = self.values.get_mut(&key)
         {
-            known.replace(now, payload_digest(publish.payload));
+            known.replace(now, payload_digest(publish.payload), self.last_subscription);
         }
     }
 
@@ -154,13 +193,11 @@ impl RetainedConflicts {
                 Some((change, barrier))
                     if change == current.number && barrier <= barriers.complete =>
                 {
+                    let audiences = BTreeMap::from([(audience, value.last_subscription)]);
                     match conflicts.last_mut() {
                         _ if is_current => {}
-                        Some(last) if last.topic == *topic => last.audiences.push(audience),
-                        _ => {
-                            let (topic, audiences) = (topic.clone(), vec![audience]);
-                            conflicts.push(Conflict { topic, digest, audiences });
-                        }
+                        Some(last) if last.topic == *topic => last.audiences.extend(audiences),
+                        _ => conflicts.push(Conflict { topic: topic.clone(), digest, audiences }),
                     }
                     return false;
                 }
@@ -176,22 +213,6 @@ impl RetainedConflicts {
         }
         self.bytes = self.values.values().map(|it| it.topic.len() + ENTRY_BYTES).sum();
         conflicts
-    }
-}
-
-impl Lookups<'_> {
-    /// Stops tracking a topic whose only subscriber without a durable queue is about to receive its current value.
-    pub(in crate::engine) fn forget_conflict(&mut self, slot: SessionSlot, topic: &str) {
-        let values = &mut self.order.conflicts.values;
-        if !values.is_empty() && values.contains_key(&(hash_topic(topic), None)) {
-            let route = self.router.take_route(topic, self.sessions);
-            let is_other =
-                |it: &Target| it.session != slot && audience(self.sessions, it).is_none();
-            if !route.targets.iter().any(is_other) {
-                values.remove(&(hash_topic(topic), None));
-            }
-            self.router.put_route(route);
-        }
     }
 }
 
@@ -237,7 +258,13 @@ impl Engine {
                 // Only QoS 0 bypasses a durable queue.
                 let qos = audience.map_or(target.qos, |_| QoS::AtMostOnce);
                 let target = Target { qos, retain_as_published: true, ..target.clone() };
-                if audiences.binary_search(&audience).is_ok()
+                if let Some(&last) = audiences.get(&audience)
+                    && self.order.conflicts.was_subscribed(
+                        &self.sessions,
+                        target.session,
+                        &topic,
+                        last,
+                    )
                     && self.deliveries().admit_live_value(&target, &publish)
                 {
                     self.deliveries().deliver_one(now, &mut outgoing, &target);

@@ -34,11 +34,8 @@ impl Outputs<'_> {
     pub(super) fn resend_pubrec(&mut self, slot: ConnectionSlot, packet_id: PacketId) {
         let acks = self.connections.at(slot).and_then(|state| state.pending_acks.as_ref());
         if !acks.is_some_and(|acks| acks.has_pending_pubrec(packet_id)) {
-            let (kind, reason_code) = (AckKind::PubRec, ReasonCode::Success);
-            self.send_or_queue_ack(
-                slot,
-                PendingAck { kind, packet_id, reason_code, proposal: None },
-            );
+            let ack = PendingAck::new(AckKind::PubRec, packet_id, ReasonCode::Success);
+            self.send_or_queue_ack(slot, ack);
         }
     }
 
@@ -46,7 +43,7 @@ impl Outputs<'_> {
     #[inline(always)]
     fn send_or_queue_ack(&mut self, slot: ConnectionSlot, ack: PendingAck) {
         let Some(connection) = self.connections.at_mut(slot) else { return };
-        if ack.proposal.is_some() || connection.pending_acks.is_some() {
+        if !ack.is_ready() || connection.pending_acks.is_some() {
             connection.pending_acks.get_or_insert_default().push(ack);
         } else {
             self.send_publish_ack(slot, ack);
@@ -95,7 +92,7 @@ impl Acknowledgements<'_> {
         outcome: Outcome,
     ) {
         let Some(packet_id) = publish.packet_id else { return };
-        let Outcome { reason_code, proposal, is_awaited } = outcome;
+        let Outcome { reason_code, proposal, awaits_barrier } = outcome;
         let slot = slot_of(id);
         if reason_code == ReasonCode::QuotaExceeded
             && proposal.is_none()
@@ -111,13 +108,14 @@ impl Acknowledgements<'_> {
         {
             session.inbound_qos2.insert(packet_id);
         }
-        // If the commit is not awaited, acknowledge immediately.
-        let proposal = proposal.filter(|_| is_awaited);
         if let Some(proposal) = proposal {
             self.proposals.insert(proposal, id);
         }
-        self.outputs()
-            .send_or_queue_ack(slot, PendingAck { kind, packet_id, reason_code, proposal });
+        if awaits_barrier {
+            self.order.delay_acknowledgement(id);
+        }
+        let ack = PendingAck { kind, packet_id, reason_code, proposal, awaits_barrier };
+        self.outputs().send_or_queue_ack(slot, ack);
     }
 
     /// Rejects a message that reached a limit before it was proposed, and names the limit.
@@ -147,12 +145,10 @@ impl Acknowledgements<'_> {
             return;
         };
         if !connection.version.is_v5() || !reason_code.is_error() {
-            let reason_code = ReasonCode::Success;
-            let outcome = Outcome { reason_code, proposal: None, is_awaited: true };
+            let outcome = Outcome::new(ReasonCode::Success, None);
             return self.acknowledge_publish(id, session, publish, outcome);
         }
-        let ack =
-            PendingAck { kind: ack_kind(publish.qos), packet_id, reason_code, proposal: None };
+        let ack = PendingAck::new(ack_kind(publish.qos), packet_id, reason_code);
         match &mut connection.pending_acks {
             Some(acks) => acks.push_with_reason(ack, reason),
             None => self.outputs().send_ack_with_reason(slot_of(id), ack, &reason),

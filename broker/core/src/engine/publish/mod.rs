@@ -30,10 +30,16 @@ pub(super) const CONTROL_PREFIX: &str = "$CONTROL";
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Outcome {
     pub(in crate::engine) reason_code: ReasonCode,
-    /// The message's Raft proposal, if any.
+    /// The Raft proposal that the acknowledgement waits for.
     proposal: Option<ProposalId>,
-    /// Whether the acknowledgement waits for the proposal.
-    is_awaited: bool,
+    /// Whether it waits until the held message has been routed, and has reached the other brokers.
+    awaits_barrier: bool,
+}
+
+impl Outcome {
+    const fn new(reason_code: ReasonCode, proposal: Option<ProposalId>) -> Self {
+        Self { reason_code, proposal, awaits_barrier: false }
+    }
 }
 
 impl Engine {
@@ -153,12 +159,9 @@ impl Engine {
             }
             AdmitResult::Delay => {
                 let (reason_code, proposal) = self.delays().delay_publish(now, session, publish);
-                let outcome = Outcome { reason_code, proposal, is_awaited: true };
-                (hash_topic(publish.topic), Some(outcome))
+                (hash_topic(publish.topic), Some(Outcome::new(reason_code, proposal)))
             }
-            AdmitResult::Answer(reason_code) => {
-                return Some(Outcome { reason_code, proposal: None, is_awaited: true });
-            }
+            AdmitResult::Answer(reason_code) => return Some(Outcome::new(reason_code, None)),
             AdmitResult::Repeated(packet_id) => {
                 let why = "a duplicate, so it is not published again";
                 self.outputs()

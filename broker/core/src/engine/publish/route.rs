@@ -149,7 +149,7 @@ impl Engine {
         if self.backpressure().is_refused_in_memory(publish) {
             self.router.put_route(route);
             let proposal = self.proposals().failed_proposal(now, of_limit::QUEUE);
-            return Outcome { reason_code: ReasonCode::QuotaExceeded, proposal, is_awaited: true };
+            return Outcome::new(ReasonCode::QuotaExceeded, proposal);
         }
         let mut outgoing = Outgoing::new(publish, expiry(now, publish));
         let (published, is_replica_stale) =
@@ -171,7 +171,11 @@ impl Engine {
         route.remote_above_qos0 = remote;
         let position = self.durable.backlog.position();
         let Proposed { proposal, is_full } = self.store_publish(now, &mut outgoing, published);
+        let mut awaits_barrier = false;
         if let Some(mut held) = outgoing.held.take() {
+            // A retained message is routed at its commit, which suffices for this broker's subscribers.
+            awaits_barrier = published.is_awaited
+                && self.router.peers & if publish.retain { remote } else { u64::MAX } != 0;
             if publish.retain && self.durable.backlog.position() == position {
                 held.number = Mark::Unstored.set_in(held.number);
             }
@@ -184,7 +188,7 @@ impl Engine {
             false if published.has_feed => self.feeds().report_feeds_only(now, session, publish),
             false => ReasonCode::NoMatchingSubscribers,
         };
-        Outcome { reason_code, proposal, is_awaited: published.is_awaited }
+        Outcome { reason_code, proposal: proposal.filter(|_| published.is_awaited), awaits_barrier }
     }
 
     /// Proposes a client's message for durable sessions, feeds and the retained store.

@@ -48,6 +48,7 @@ mod redirect;
 mod rejection_log;
 mod replicated_wills;
 mod retained;
+mod retained_conflicts;
 mod retained_order;
 mod rig;
 mod robustness;

@@ -2,7 +2,7 @@
 
 use super::handover::{announce, fetch, move_session};
 use super::rig::*;
-use super::two_engines::{carry, subscribe_at};
+use super::two_engines::{carry, other, subscribe_at};
 use crate::codec::packet::*;
 use crate::engine::*;
 use crate::retained::{RetainedChange, RetainedMessage};
@@ -11,7 +11,6 @@ use crate::types::{ConnectionId, Millis, QoS};
 
 /// Longer than any message can be in flight.
 const LONG: u64 = 10_000;
-const NOTHING: [&str; 0] = [];
 
 fn rig() -> Rig {
     let mut rig = Rig::new();
@@ -20,20 +19,20 @@ fn rig() -> Rig {
 }
 
 /// A broker whose log has stopped.
-fn stalled(storage: WillStorage) -> Rig {
+pub(super) fn stalled(storage: WillStorage) -> Rig {
     let mut rig = Rig::durable();
     rig.store().wills().set_storage(storage);
     rig.answers.propose = false;
     rig
 }
 
-fn retain(rig: &mut Rig, at: ConnectionId, payload: &str) {
+pub(super) fn retain(rig: &mut Rig, at: ConnectionId, payload: &str) {
     let publish = Publish { retain: true, ..publish("t", AtMostOnce, 0, payload) };
     rig.send(at, &Packet::Publish(publish));
 }
 
 /// Completes the proposals so far, in order.
-fn complete(rig: &mut Rig, outcome: CommitOutcome) {
+pub(super) fn complete(rig: &mut Rig, outcome: CommitOutcome) {
     for effect in std::mem::take(&mut rig.effects) {
         if let Effect::Propose { proposal, change } = effect {
             if outcome == CommitOutcome::Committed {
@@ -45,11 +44,11 @@ fn complete(rig: &mut Rig, outcome: CommitOutcome) {
     }
 }
 
-fn commit(rig: &mut Rig) {
+pub(super) fn commit(rig: &mut Rig) {
     complete(rig, CommitOutcome::Committed);
 }
 
-fn subscribe_now(rig: &mut Rig, at: ConnectionId, filter: &str, qos: QoS) {
+pub(super) fn subscribe_now(rig: &mut Rig, at: ConnectionId, filter: &str, qos: QoS) {
     rig.send(at, &subscribe(1, filter, qos));
 }
 
@@ -60,13 +59,13 @@ fn messages(rig: &mut Rig, at: ConnectionId) -> Vec<String> {
     received.into_iter().filter(|packet| packet.starts_with("PUBLISH")).collect()
 }
 
-fn payloads(rig: &mut Rig, at: ConnectionId) -> Vec<String> {
+pub(super) fn payloads(rig: &mut Rig, at: ConnectionId) -> Vec<String> {
     let payload = |packet: &String| packet.split('"').nth(1).unwrap().to_owned();
     messages(rig, at).iter().map(payload).collect()
 }
 
 /// Commits a retained message without a live copy.
-fn store(rig: &Rig, topic: &str, payload: &str) {
+pub(super) fn store(rig: &Rig, topic: &str, payload: &str) {
     let publish = Publish { retain: true, ..publish(topic, AtLeastOnce, 1, payload) };
     let message = RetainedMessage::new(&publish, Millis::NEVER).ok();
     rig.retained.commit(RetainedChange { topic: topic.into(), message });
@@ -202,44 +201,6 @@ fn an_automatic_subscription_gets_a_value_that_is_being_committed() {
 }
 
 #[test]
-fn a_value_is_not_resent_when_its_replacement_fails_or_is_in_transit() {
-    let mut rig = stalled(WillStorage::Replicated);
-    let (p, a) = (rig.client("p"), rig.client("a"));
-    rig.subscribe(a, "t", AtMostOnce);
-    store(&rig, "t", "2");
-    for (payload, outcome) in [("1", CommitOutcome::Committed), ("2", CommitOutcome::Refused)] {
-        retain(&mut rig, p, payload);
-        complete(&mut rig, outcome);
-    }
-    rig.wait(1_000);
-    retain(&mut rig, p, "3");
-    commit(&mut rig);
-    assert_eq!(rig.numbers(a), [1, 2, 3]);
-    rig.answers.barriers = false;
-    retain(&mut rig, p, "4");
-    store(&rig, "t", "4");
-    rig.wait(1_000);
-    assert_eq!(rig.received(a), NOTHING);
-    commit(&mut rig);
-    rig.answers.barriers = true;
-    assert_eq!(payloads(&mut rig, a), ["4"]);
-}
-
-#[test]
-fn a_late_value_is_corrected_although_the_replica_has_not_applied_the_newer_one() {
-    let mut rig = stalled(WillStorage::StandAlone);
-    let (p, a) = (rig.client("p"), rig.client("a"));
-    rig.subscribe(a, "t", AtMostOnce);
-    rig.answers.barriers = false;
-    ["2", "1"].iter().for_each(|payload| retain(&mut rig, p, payload));
-    store(&rig, "t", "1");
-    rig.wait(200);
-    store(&rig, "t", "2");
-    rig.answers.barriers = true;
-    assert_eq!(payloads(&mut rig, a), ["2", "1", "2"]);
-}
-
-#[test]
 fn an_engine_that_ends_routes_its_held_messages() {
     let mut rig = stalled(WillStorage::Replicated);
     let (p, a) = (rig.client("p"), rig.client("a"));
@@ -278,13 +239,13 @@ fn an_unfinished_search_continues_on_the_next_connection() {
     }
 }
 
-fn retain_at_qos1(rig: &mut Rig, at: ConnectionId, payload: &str) {
+pub(super) fn retain_at_qos1(rig: &mut Rig, at: ConnectionId, payload: &str) {
     let publish = Publish { retain: true, ..publish("t", AtLeastOnce, 1, payload) };
     rig.send(at, &Packet::Publish(publish));
 }
 
 /// Two brokers with one state, whose forwards wait for [`carry`].
-fn cluster() -> (Rig, Rig) {
+pub(super) fn cluster() -> (Rig, Rig) {
     let mut left = Rig::durable();
     let mut right = left.peer(2);
     right.retained = left.retained.clone();
@@ -292,29 +253,6 @@ fn cluster() -> (Rig, Rig) {
     left.store().wills().set_storage(WillStorage::Replicated);
     (left.answers.interest, right.answers.interest) = (false, false);
     (left, right)
-}
-
-#[test]
-fn a_durable_subscriber_ends_with_the_stored_value_when_qos_0_and_1_race() {
-    for (is_qos0_stored, expected) in [(true, ["0", "1", "0"]), (false, ["1", "0", "1"])] {
-        let (mut left, mut right) = cluster();
-        let (p, q, a) = (left.client("p"), left.client("q"), right.connect(returning("a")));
-        subscribe_at(&mut right, &mut left, a, "t");
-        if is_qos0_stored {
-            retain_at_qos1(&mut left, q, "1");
-            retain(&mut left, p, "0");
-            carry(&mut left, &mut right);
-            right.hear_from(&mut left);
-        } else {
-            retain(&mut left, p, "0");
-            retain_at_qos1(&mut left, q, "1");
-            right.hear_from(&mut left);
-            carry(&mut left, &mut right);
-        }
-        right.wait(100);
-        right.wait(100);
-        assert_eq!(payloads(&mut right, a), expected);
-    }
 }
 
 #[test]
@@ -383,31 +321,6 @@ fn a_value_waits_for_another_engines_stored_value_but_not_for_its_own() {
 }
 
 #[test]
-fn a_new_subscription_does_not_cancel_the_correction_of_another() {
-    let mut rig = stalled(WillStorage::StandAlone);
-    let (p, a, b) = (rig.client("p"), rig.client("a"), rig.client("b"));
-    rig.subscribe(a, "t", AtMostOnce);
-    retain(&mut rig, p, "1");
-    ["1", "2"].iter().for_each(|payload| store(&rig, "t", payload));
-    subscribe_now(&mut rig, b, "t", AtMostOnce);
-    rig.wait(100);
-    assert_eq!(payloads(&mut rig, a), ["1", "2"]);
-}
-
-#[test]
-fn a_value_that_changed_while_nobody_was_subscribed_arrives_once() {
-    let mut rig = Rig::durable();
-    let (p, a) = (rig.client("p"), rig.client("a"));
-    rig.subscribe(a, "t", AtMostOnce);
-    retain(&mut rig, p, "1");
-    rig.send(a, &unsubscribe(2, "t"));
-    retain(&mut rig, p, "2");
-    subscribe_now(&mut rig, a, "t", AtMostOnce);
-    rig.wait(100);
-    assert_eq!(payloads(&mut rig, a), ["1", "2"]);
-}
-
-#[test]
 fn a_value_stored_while_a_durable_subscription_changes_to_qos_0_arrives() {
     let mut rig = Rig::durable();
     let (p, a) = (rig.client("p"), rig.connect(returning("a")));
@@ -441,19 +354,58 @@ fn a_value_at_another_qos_waits_although_no_durable_subscriber_is_known() {
 }
 
 #[test]
-fn a_value_is_not_resent_after_a_barrier_that_skipped_a_broker() {
-    let mut rig = stalled(WillStorage::StandAlone);
-    let (p, a) = (rig.client("p"), rig.client("a"));
-    rig.subscribe(a, "t", AtMostOnce);
-    retain(&mut rig, p, "1");
-    ["1", "2"].iter().for_each(|payload| store(&rig, "t", payload));
-    rig.answers.barriers = false;
-    for (is_partial, expected) in [(true, 1), (false, 2)] {
-        rig.wait(100);
-        let mut barrier = rig.barriers.pop().unwrap();
-        barrier.is_partial = is_partial;
-        rig.engine.on_barrier_passed(rig.now, barrier);
-        rig.wait(100);
-        assert_eq!(rig.numbers(a), [expected]);
+fn qos_0_waits_behind_a_retained_value_although_no_durable_subscriber_is_known() {
+    let (mut left, _) = cluster();
+    let p = left.client("p");
+    left.answers.sessions = false;
+    retain_at_qos1(&mut left, p, "1");
+    left.put(p, AtMostOnce, 0, "2");
+    assert!(left.engine.has_paused_input(p));
+}
+
+#[test]
+fn a_held_message_is_acknowledged_once_it_has_reached_the_other_brokers() {
+    for (is_retained, is_forwarded) in [(true, true), (true, false), (false, false)] {
+        let (mut left, mut right) = cluster();
+        let (p, a) = (left.client("p"), right.client("a"));
+        subscribe_at(&mut right, &mut left, a, if is_forwarded { "t" } else { "v" });
+        left.learn([RemoteInterest::Peers { kept: other().bit(), stale: 0 }]);
+        (left.answers.barriers, left.answers.propose, left.answers.sessions) =
+            (false, false, false);
+        if is_retained {
+            retain_at_qos1(&mut left, p, "1");
+        } else {
+            retain(&mut left, p, "1");
+            left.send(p, &Packet::Publish(publish("u", AtLeastOnce, 1, "2")));
+        }
+        assert!(left.barriers.is_empty() && left.received(p).is_empty());
+        commit(&mut left);
+        left.commit_held();
+        if is_forwarded || !is_retained {
+            assert!(left.received(p).is_empty());
+            let barrier = left.barriers.pop().unwrap();
+            left.engine.on_barrier_passed(left.now, barrier);
+        }
+        assert!(left.received(p)[0].starts_with("PUBACK #1"));
     }
+}
+
+#[test]
+fn a_value_arrives_once_between_pipelined_subscriptions_at_qos_0_and_1() {
+    let mut rig = Rig::durable();
+    let (p, a) = (rig.client("p"), rig.connect(returning("a")));
+    rig.answers.sessions = false;
+    let [first, second] = [AtMostOnce, AtLeastOnce].map(|qos| {
+        subscribe_now(&mut rig, a, "t", qos);
+        let Some(Effect::ProposeSessions { proposal, operations, .. }) = rig.effects.pop() else {
+            panic!("no proposal");
+        };
+        (proposal, SessionsOutcome::Applied(rig.apply_sessions(operations)))
+    });
+    rig.answers.sessions = true;
+    rig.engine.on_batch_committed(rig.now, first.0, first.1);
+    rig.settle();
+    retain_at_qos1(&mut rig, p, "1");
+    rig.engine.on_batch_committed(rig.now, second.0, second.1);
+    assert_eq!(payloads(&mut rig, a), ["1"]);
 }
