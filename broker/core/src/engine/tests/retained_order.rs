@@ -379,8 +379,8 @@ fn a_held_message_is_acknowledged_once_it_has_reached_the_other_brokers() {
             left.send(p, &Packet::Publish(publish("u", AtLeastOnce, 1, "2")));
         }
         assert!(left.barriers.is_empty() && left.received(p).is_empty());
-        commit(&mut left);
         left.commit_held();
+        commit(&mut left);
         if is_forwarded || !is_retained {
             assert!(left.received(p).is_empty());
             let barrier = left.barriers.pop().unwrap();
