@@ -102,6 +102,20 @@ fn a_leaf_in_place_of_an_intermediate_is_reported() {
 }
 
 #[test]
+fn cas_that_are_not_yet_valid_are_signed_again_with_their_keys() {
+    let early = ensure_authority(None, &request(), now() + YEAR).unwrap().into_value();
+    let renewed = ensure_authority(Some(&early.secret_data()), &request(), now()).unwrap();
+    assert!(renewed.reason().unwrap().to_string().contains("the operator's clock"));
+    let (before, after) = (early.secret_data(), renewed.value().secret_data());
+    for (entry, content) in &after {
+        match CertificateFacts::from_pem(content) {
+            Ok(facts) => assert!(facts.not_before <= now(), "{entry}"),
+            Err(_) => assert_eq!(*content, before[entry], "{entry}"),
+        }
+    }
+}
+
+#[test]
 fn intermediates_are_renewed_with_their_keys_so_that_their_leaves_stay_valid() {
     let authority = made();
     let later = now() + YEAR * 4;

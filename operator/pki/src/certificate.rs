@@ -11,6 +11,7 @@ use rustls_pki_types::pem::PemObject;
 use x509_parser::prelude::X509Certificate;
 use zeroize::Zeroizing;
 
+use crate::IssueReason;
 use crate::error::PkiError;
 
 /// A certificate chain and the key of its first certificate, both as PEM.
@@ -32,6 +33,9 @@ impl std::fmt::Debug for KeyPairPem {
             .finish()
     }
 }
+
+/// 2026-01-01. A clock that shows an earlier date is unset, and must not replace good certificates.
+const EARLIEST_DATE: Timestamp = Timestamp::constant(1_767_225_600, 0);
 
 /// The certificate fields that the operator compares and reports.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -76,6 +80,16 @@ impl CertificateFacts {
     #[must_use]
     pub fn renew_at(&self) -> Timestamp {
         crate::renew_at(self.not_before, self.not_after, self.serial_number.as_bytes())
+    }
+
+    /// Why this certificate's dates call for a new one, if they do.
+    #[must_use]
+    pub fn renewal_reason(&self, now: Timestamp) -> Option<IssueReason> {
+        let Self { not_before, not_after, .. } = *self;
+        if (EARLIEST_DATE..not_before).contains(&now) {
+            return Some(IssueReason::NotYetValid { not_before });
+        }
+        (now >= self.renew_at()).then_some(IssueReason::RenewalDue { not_after })
     }
 }
 

@@ -179,7 +179,8 @@ pub fn ensure_leaf_for_csr(
         public_key_of(stored).is_some_and(|key| key == request.public_key)
             && certificate::is_signed_by(stored, issuer.as_bytes()) == Ok(true)
             && CertificateFacts::from_pem(stored).is_ok_and(|facts| {
-                leaf::describe_mismatch(&facts, wanted).is_none() && now < facts.renew_at()
+                leaf::describe_mismatch(&facts, wanted).is_none()
+                    && facts.renewal_reason(now).is_none()
             })
     });
     let own = match stored {

@@ -119,10 +119,10 @@ pub fn reconcile_enrolment_ca(
     };
     let facts = CertificateFacts::from_pem(ca.current.certificate.as_bytes());
     let facts = facts.map_err(|problem| broken_entry_error("tls.crt", problem))?;
-    if now >= facts.renew_at() {
+    if let Some(reason) = facts.renewal_reason(now) {
         let key = KeyPair::from_pem(&ca.current.key).map_err(issue_error)?;
         ca.current = self_sign(&facts.common_name, &key, now)?;
-        issued = Some(IssueReason::RenewalDue { not_after: facts.not_after });
+        issued = Some(reason);
     }
     if desired.is_bootstrapped && desired.counter > ca.state.counter && !ca.is_rotating() {
         let next = generate_ca(desired.cluster_name, now)?;

@@ -235,11 +235,11 @@ impl Hierarchy {
     pub(crate) fn renew(&mut self, now: Timestamp) -> Result<Option<IssueReason>, PkiError> {
         let mut renewed = None;
         let facts = self.root.facts(ROOT)?;
-        if now >= facts.renew_at()
+        if let Some(reason) = facts.renewal_reason(now)
             && let Some(root) = self.root.signer()
         {
             self.root.certificate = ca_signing::self_sign_root(&facts.common_name, &root.key, now)?;
-            renewed = Some(IssueReason::RenewalDue { not_after: facts.not_after });
+            renewed = Some(reason);
         }
         Ok(self.renew_intermediates(self.root.signer().as_ref(), now)?.or(renewed))
     }
@@ -254,8 +254,8 @@ impl Hierarchy {
         for (&purpose, ca) in &mut self.intermediates {
             let facts = ca.facts(purpose.as_str())?;
             let not_after = facts.not_after;
+            let Some(reason) = facts.renewal_reason(now) else { continue };
             match signer {
-                _ if now < facts.renew_at() => {}
                 // Still valid: the user has until expiry to provide a new one.
                 None if now < not_after => {}
                 None => {
@@ -266,7 +266,7 @@ impl Hierarchy {
                     let missing = || PkiError::KeyMissing { purpose: purpose.to_string() };
                     let key = ca.signer().ok_or_else(missing)?.key;
                     ca.certificate = signer.intermediate(&facts.common_name, purpose, &key, now)?;
-                    renewed = Some(IssueReason::RenewalDue { not_after });
+                    renewed = Some(reason);
                 }
             }
         }

@@ -58,6 +58,11 @@ pub enum IssueReason {
         /// When the stored certificate expires.
         not_after: Timestamp,
     },
+    /// It was issued while the clock was ahead.
+    NotYetValid {
+        /// When the stored certificate becomes valid.
+        not_before: Timestamp,
+    },
     /// The desired names or lifetime differ from the stored certificate's.
     Changed {
         /// A description of the difference.
@@ -79,6 +84,7 @@ impl IssueReason {
         match self {
             Self::Missing => "Missing",
             Self::RenewalDue { .. } => "RenewalDue",
+            Self::NotYetValid { .. } => "NotYetValid",
             Self::Changed { .. } => "Changed",
             Self::ForeignIssuer => "ForeignIssuer",
             Self::Broken { .. } => "Broken",
@@ -93,6 +99,11 @@ impl std::fmt::Display for IssueReason {
             Self::RenewalDue { not_after } => {
                 write!(f, "renewed on schedule; the previous certificate expires at {not_after}")
             }
+            Self::NotYetValid { not_before } => write!(
+                f,
+                "the previous certificate is not valid before {not_before}: the operator's clock \
+                 was ahead, or is behind now. Check time synchronisation (NTP)"
+            ),
             Self::Changed { what } => write!(f, "{what}"),
             Self::ForeignIssuer => write!(f, "the previous certificate was signed by another CA"),
             Self::Broken { problem } => {

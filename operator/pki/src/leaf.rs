@@ -99,7 +99,7 @@ impl Leaf {
 /// Keeps the stored leaf if it is still suitable; otherwise issues a new one.
 ///
 /// A leaf is kept if its certificate and key are readable and match, the current intermediate
-/// signed it, its names and lifetime are as desired, and renewal is not due. A change to only
+/// signed it, its names and lifetime are as desired, and it is valid and not due for renewal. A change to only
 /// `ca.crt` or the chain keeps the key.
 ///
 /// # Errors
@@ -156,8 +156,8 @@ fn reusable_leaf(
     if let Some(what) = describe_mismatch(&facts, wanted) {
         return Err(IssueReason::Changed { what });
     }
-    if now >= facts.renew_at() {
-        return Err(IssueReason::RenewalDue { not_after: facts.not_after });
+    if let Some(reason) = facts.renewal_reason(now) {
+        return Err(reason);
     }
     Ok(Leaf { pair, ca: trust_anchors_pem(authority, wanted.purpose), facts })
 }

@@ -72,6 +72,16 @@ fn a_leaf_is_renewed_at_two_thirds_of_its_life() {
 }
 
 #[test]
+fn a_leaf_that_is_not_yet_valid_is_reissued_unless_the_clock_is_unset() {
+    let authority = authority();
+    let leaf = issued(&authority, &request());
+    let reason = |at| reason_at(&leaf, &authority, &request(), at);
+    assert_eq!(reason(now() - SignedDuration::from_mins(5)), "Unchanged");
+    assert_eq!(reason(now() - SignedDuration::from_mins(6)), "NotYetValid");
+    assert_eq!(reason(Timestamp::UNIX_EPOCH), "Unchanged");
+}
+
+#[test]
 fn changed_names_or_lifetime_reissue_the_leaf_and_report_the_change() {
     let authority = authority();
     let leaf = issued(&authority, &request());

@@ -138,6 +138,8 @@ fn issue_certificate(
     now: Timestamp,
 ) -> Result<Issued, Problem> {
     let IssueRequest { user, authority, uri, existing, .. } = *request;
+    // A clock that is behind must not move the cut-off date back, and readmit a deleted predecessor.
+    let now = user.metadata.creation_timestamp.as_ref().map_or(now, |created| now.max(created.0));
     let wanted = LeafRequest::client(&user.username(), lifetime_of(user));
     let ensured = match given.map(|given| parse_csr(request, given)).transpose()? {
         Some(device) => ensure_leaf_for_csr(existing, authority, &wanted, &device, now),
