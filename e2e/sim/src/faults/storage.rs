@@ -20,7 +20,8 @@ const SCRUBBED: Duration = Duration::from_secs(5);
 /// Runs a fault that may destroy a broker's data, unless an earlier one is not repaired yet.
 pub(super) async fn destroy(cluster: Cluster, mut random: Random, place: usize, kind: Count) {
     let Ok(_turn) = cluster.damaging.try_lock() else { return };
-    if !membership::is_settled(&cluster) {
+    // A broker also discards its log if its disk is too full to catch up.
+    if !membership::is_settled(&cluster) || cluster.nodes().iter().any(|it| it.repair().is_some()) {
         return;
     }
     let (cluster, random, disk) = (&cluster, &mut random, cluster.disk(place));
@@ -105,8 +106,13 @@ async fn damage_with_restarts(cluster: &Cluster, random: &mut Random, place: usi
         let has_changed = |(path, old): &(String, Vec<u8>)| files.get(path) != Some(old);
         files = earlier.into_iter().filter(has_changed).collect();
     }
+    let count = disk.volume().image().len();
     if let Some(what) = damage(&disk, random, kind, &files) {
         note(cluster, kind, format!("place {place}: {what}"));
+        // Only a start notices a deleted file that is back. Later, another broker may be damaged too.
+        if disk.volume().image().len() > count {
+            crash(cluster, place, true, "a deleted file is back", pause);
+        }
     }
 }
 

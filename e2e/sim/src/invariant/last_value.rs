@@ -36,6 +36,8 @@ pub(super) struct LastValue {
     watchers: BTreeMap<Client, Watcher>,
     /// When each node joined; `None` if it has left.
     members: BTreeMap<NodeId, Option<Duration>>,
+    /// The leader, unless it has ended, and when it was elected.
+    leader: Option<(NodeId, Duration)>,
     /// The latest acknowledged value of each topic, and when it was acknowledged.
     values: BTreeMap<Arc<str>, (u64, Duration)>,
 }
@@ -47,6 +49,7 @@ impl LastValue {
             tally,
             watchers: BTreeMap::new(),
             members: BTreeMap::new(),
+            leader: None,
             values: BTreeMap::new(),
         }
     }
@@ -62,7 +65,10 @@ impl LastValue {
     fn look(&self, watcher: &Watcher, topic: &Arc<str>) -> Result<(), String> {
         let Some((seq, acknowledged)) = self.values.get(topic) else { return Ok(()) };
         let due = watcher.since.max(*acknowledged) + WAY;
-        if elapsed() < due || !self.is_up_to_date(watcher) {
+        // A lookup reads the committed values, so it cannot start without a leader.
+        let awaits_leader =
+            watcher.last.is_empty() && self.leader.is_none_or(|it| elapsed() < it.1 + WAY);
+        if elapsed() < due || awaits_leader || !self.is_up_to_date(watcher) {
             return Ok(());
         }
         self.tally.count(Count::LastValueChecked);
@@ -88,6 +94,8 @@ impl Invariant for LastValue {
     fn observe(&mut self, event: &Event) -> Result<(), String> {
         match event {
             Event::Joins { node } => drop(self.members.insert(*node, Some(elapsed()))),
+            Event::Leads { node, .. } => self.leader = Some((*node, elapsed())),
+            Event::Ended { node, .. } => drop(self.leader.take_if(|it| it.0 == *node)),
             Event::Leaves { node } => drop(self.members.insert(*node, None)),
             Event::Watches { client, node } => {
                 let watcher = Watcher { node: *node, since: elapsed(), last: BTreeMap::new() };

@@ -36,6 +36,19 @@ struct Listener {
     /// The sequence number that arrived last, by topic.
     last: BTreeMap<Arc<str>, u64>,
     due: BTreeMap<MessageId, Due>,
+    /// A group's first duplicate or reordering, and its time. Only the loss of a member explains that,
+    /// and its client may notice the loss slightly later than the broker.
+    suspicion: Option<(String, Duration)>,
+}
+
+impl Listener {
+    fn report(&mut self, violation: String) -> Result<(), String> {
+        if self.nodes.len() == 1 {
+            return Err(violation);
+        }
+        self.suspicion.get_or_insert((violation, elapsed()));
+        Ok(())
+    }
 }
 
 /// An expected delivery.
@@ -98,13 +111,13 @@ impl LiveIsDelivered {
         // The stored value is sent again after an earlier connection's late one.
         let is_correction = is_retained && last < Some(message.seq);
         if !is_new && !is_correction {
-            return Err(format!("{message} has reached {client} twice"));
+            return listener.report(format!("{message} has reached {client} twice"));
         }
         let key = (client.clone(), Arc::clone(&message.topic), publisher);
         if let Some(latest) = listener.latest.insert(key, message.seq)
             && latest > message.seq
         {
-            return Err(format!("{client} has received {message} after {latest}"));
+            return listener.report(format!("{client} has received {message} after {latest}"));
         }
         let earlier =
             listener.due.range_mut(MessageId { seq: 0, ..message.clone() }..message.clone());
@@ -120,7 +133,8 @@ impl LiveIsDelivered {
         self.checked_at = elapsed();
         let is_past = |at: Duration| at + WAY <= elapsed();
         let is_well = |node: &NodeId| self.network.is_well(*node, WELL);
-        for (name, Listener { nodes, received, due, .. }) in &mut self.listeners {
+        for (name, Listener { nodes, received, due, suspicion, .. }) in &mut self.listeners {
+            suspicion.take_if(|it| it.1 + WAY / 10 <= elapsed()).map_or(Ok(()), |it| Err(it.0))?;
             let is_late = |_: &MessageId, due: &mut Due| {
                 due.overtaken.is_some_and(is_past)
                     || is_past(due.acknowledged)
