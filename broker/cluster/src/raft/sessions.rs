@@ -37,6 +37,25 @@ struct Batches {
     last: u64,
     /// Batches without a result yet.
     open: BTreeSet<u64>,
+    /// The sizes of committed batches that the local replica may not have applied.
+    unapplied: BTreeMap<u64, u64>,
+    unapplied_bytes: u64,
+}
+
+impl Batches {
+    fn record_commit(&mut self, seq: u64, bytes: u64) {
+        self.unapplied.insert(seq, bytes);
+        self.unapplied_bytes += bytes;
+    }
+
+    /// Adds the batches after `applied` to the replica's measurement, so that a lagging replica does not
+    /// admit messages without limit. An estimate must not use up the reserves, so it stops at the limit.
+    fn estimate_queued_bytes(&mut self, measured: u64, applied: u64, limit: u64) -> u64 {
+        while let Some(first) = self.unapplied.first_entry().filter(|it| *it.key() <= applied) {
+            self.unapplied_bytes -= first.remove();
+        }
+        measured.saturating_add(self.unapplied_bytes).min(limit).max(measured)
+    }
 }
 
 /// Settles a batch on completion or cancellation. Until then, the replicated state keeps the
@@ -122,7 +141,13 @@ impl<E: Environment> SessionProposer<E> {
         batches.open.insert(seq);
         let settled = batches.open.first().copied().unwrap_or(seq);
         let origin = BatchOrigin { node: self.node, start: self.start, seq, settled };
-        let limits = self.state.limits_to_propose(self.limits);
+        let (start, applied) = self.state.last_proposal_of(self.node);
+        let applied = if start == self.start { applied } else { 0 };
+        let (mut limits, bytes) =
+            (self.state.limits_to_propose(self.limits), operations.len() as u64);
+        let measured = limits.payload_bytes.unwrap_or(0);
+        let estimate = batches.estimate_queued_bytes(measured, applied, limits.bytes_total_max);
+        limits.payload_bytes = limits.payload_bytes.and(Some(estimate));
         let batch = SessionBatch { origin, now, limits, teams: self.state.team_uses(), operations };
         // Queue under the lock, to preserve sequence order.
         let proposed = self.queue.propose_when(&Command::Sessions(batch), can_wait);
@@ -130,6 +155,9 @@ impl<E: Environment> SessionProposer<E> {
         let open = OpenBatch { batches: Arc::clone(&self.batches), seq };
         async move {
             let proposed = proposed.await;
+            if proposed.is_ok() {
+                lock(&open.batches).record_commit(seq, bytes);
+            }
             drop(open);
             let proposed = proposed?;
             match proposed.outcome {
@@ -276,5 +304,19 @@ impl AppliedIndex {
             }
             changed.await;
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn committed_batches_count_towards_the_limit_until_the_replica_has_applied_them() {
+        let mut batches = Batches::default();
+        (1..=5).for_each(|seq| batches.record_commit(seq, 30));
+        let estimates = [(10, 0), (120, 0), (10, 3), (10, 5)]
+            .map(|(measured, applied)| batches.estimate_queued_bytes(measured, applied, 100));
+        assert_eq!(estimates, [100, 120, 70, 10]);
     }
 }
