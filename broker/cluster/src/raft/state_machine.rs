@@ -280,6 +280,7 @@ impl<E: Environment> StateMachine<E> {
         self.publish_policy(&inner);
         self.trail.send_replace(inner.state.audit_trail().clone());
         self.events.mark_all_ready();
+        self.events.transit.on_snapshot_installed();
         self.segments.damage().rescan();
         self.applied.set(inner.applied.map_or(0, |applied| applied.index));
         earlier

@@ -68,6 +68,11 @@ impl WillsInTransit {
         }
     }
 
+    /// Drops the late wills, because a snapshot hides whether later connections have superseded them.
+    pub(super) fn on_snapshot_installed(&self) {
+        lock(&self.unrouted).clear();
+    }
+
     /// Stops tracking a will. Returns false if a later connection's will has superseded it.
     fn untrack(&self, will: &LiveMessage) -> bool {
         let Some((at, client_id)) = will.will_at.zip(client_of(will)) else { return true };
