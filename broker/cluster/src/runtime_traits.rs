@@ -14,7 +14,7 @@ use broker_core::time::Uptime;
 use broker_core::types::{Millis, NodeId};
 use bytes::Bytes;
 use openraft::AsyncRuntime;
-use openraft::impls::TokioRuntime;
+use openraft_rt_tokio::TokioRuntime;
 use ring::rand::{SecureRandom as _, SystemRandom};
 
 use super::link_types::{LinkError, PeerHandler};

@@ -2,7 +2,7 @@
 
 use crate::support::mosquitto::Mosquitto;
 
-/// The limit for heaps and stacks in kB, sized for a gateway. openraft's internal histograms would
+/// The limit for heaps and stacks in kB, sized for a gateway. openraft's `runtime-stats` feature would
 /// take eight times as much.
 const ANONYMOUS_KILOBYTES_MAX: u64 = 3_200;
 

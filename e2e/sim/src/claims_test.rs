@@ -4,7 +4,6 @@
 use std::time::Duration;
 
 use openraft::AsyncRuntime;
-use openraft_rt_sim::SimRuntime;
 
 use crate::client::{Numbers, RacingClient};
 use crate::cluster::Cluster;
@@ -14,6 +13,7 @@ use crate::history::History;
 use crate::network::Network;
 use crate::node::start;
 use crate::random::Random;
+use crate::runtime::SimRuntime;
 use crate::{liveness, membership, policy};
 
 /// Milliseconds from CONNECT to the partition. The range starts before the claim request and ends

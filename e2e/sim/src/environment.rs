@@ -7,10 +7,10 @@ use std::time::Duration;
 use broker_cluster::{Environment, WallClock};
 use broker_core::types::Millis;
 use openraft::{AsyncRuntime, Instant};
-use openraft_rt_sim::{SimInstant, SimRuntime};
 
 use crate::network::SimLinks;
 use crate::random::Random;
+use crate::runtime::{SimInstant, SimRuntime};
 
 /// Unix milliseconds at which every simulation begins.
 const EPOCH_MILLIS: u64 = 1_800_000_000_000;

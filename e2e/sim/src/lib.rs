@@ -31,6 +31,7 @@ mod oracle;
 mod policy;
 mod process_state;
 mod random;
+mod runtime;
 mod scenario;
 mod schemas;
 mod simulation;

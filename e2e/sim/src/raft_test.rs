@@ -10,7 +10,6 @@ use broker_core::engine::CommitLevel;
 use broker_core::types::Millis;
 use bytes::Bytes;
 use openraft::AsyncRuntime;
-use openraft_rt_sim::SimRuntime;
 
 use crate::cluster::Cluster;
 use crate::counters::Tally;
@@ -21,6 +20,7 @@ use crate::membership;
 use crate::network::Network;
 use crate::node::{Node, crash, start};
 use crate::random::Random;
+use crate::runtime::SimRuntime;
 
 const TIME: Duration = Duration::from_secs(30);
 

@@ -5,7 +5,6 @@ use std::sync::Once;
 use std::time::Duration;
 
 use openraft::AsyncRuntime;
-use openraft_rt_sim::SimRuntime;
 
 use crate::client::{Numbers, leave, presence, read_retained, registered_devices};
 use crate::cluster::Cluster;
@@ -18,6 +17,7 @@ use crate::history::History;
 use crate::network::Network;
 use crate::node::keep_running;
 use crate::random::Random;
+use crate::runtime::SimRuntime;
 use crate::{
     archive, faults, feeds, invariant, liveness, membership, policy, scenario, schemas, standalone,
     streams,

@@ -157,7 +157,7 @@ impl CheckedState {
     }
 }
 
-type Payload = EntryPayload<CommandBatch, u64, MemberNode>;
+type Payload = EntryPayload<CommandBatch, Membership<u64, MemberNode>>;
 
 pub(super) fn stopped_error(error: impl Display) -> MembershipError {
     MembershipError::Stopped { reason: error.to_string() }
@@ -286,7 +286,7 @@ impl<E: Environment> RaftGroup<E> {
         let vote = former_leader_vote(term)?;
         let request = AppendEntriesRequest { vote, prev_log_id, entries, leader_commit: None };
         let response = self.raft.append_entries(request).await.map_err(stopped_error)?;
-        response.is_success().then_some(next.saturating_sub(1)).ok_or(MembershipError::Unsettled)
+        response.is_ok().then_some(next.saturating_sub(1)).ok_or(MembershipError::Unsettled)
     }
 
     /// Elects this node, the only voter, and waits until it has applied an entry after `log_index`.

@@ -7,10 +7,8 @@ use std::marker::PhantomData;
 use std::ops::{Bound, Range, RangeBounds};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
-use std::vec::IntoIter;
 
 use bytes::Bytes;
-use futures::{Stream, stream};
 use openraft::entry::RaftEntry;
 use openraft::storage::{IOFlushed, RaftLogStorage};
 use openraft::{EntryPayload, LogState, Membership, OptionalSend, RaftLogReader};
@@ -35,6 +33,9 @@ pub(super) struct LogStore<E: Environment = Process> {
 
 /// Maximum bytes per read when a partial result is allowed.
 const READ_BYTES_MAX: u64 = 4 << 20;
+
+/// Maximum bytes of committed entries that wait to be applied. openraft reads them all into memory.
+const UNAPPLIED_BYTES_MAX: u64 = 16 << 20;
 
 /// Read attempts for entries that are concurrently purged or overwritten.
 const READ_TRIES: u32 = 8;
@@ -115,15 +116,16 @@ impl<E: Environment> LogStore<E> {
         lock(&self.tail).bytes()
     }
 
+    /// Whether too many committed entries follow this one.
+    pub(super) fn is_far_ahead_of(&self, applied: u64) -> bool {
+        let tail = lock(&self.tail);
+        let end = tail.committed.map_or(0, |it| it.index + 1);
+        tail.end_within_bytes(applied + 1..end, UNAPPLIED_BYTES_MAX) < end
+    }
+
     /// Reads the entries in `range` that exist.
     async fn read(&self, range: Range<u64>) -> io::Result<Vec<Entry>> {
         self.try_read(range).await.inspect_err(|_| lock(&self.tail).has_read_failed = true)
-    }
-
-    /// Like [`Self::read`], up to [`READ_BYTES_MAX`].
-    async fn read_batch(&self, range: Range<u64>) -> io::Result<Vec<Entry>> {
-        let end = lock(&self.tail).end_within_bytes(range.clone(), READ_BYTES_MAX);
-        self.read(range.start..end).await
     }
 
     async fn try_read(&self, range: Range<u64>) -> io::Result<Vec<Entry>> {
@@ -186,35 +188,9 @@ impl<E: Environment> RaftLogReader<TypeConfig<E>> for LogStore<E> {
         self.read(bounds(&range)).await
     }
 
-    /// After a concurrent purge, returns later entries, which the RPC client rejects. That restarts
-    /// replication, whereas openraft would retry an empty read forever.
     async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> io::Result<Vec<Entry>> {
-        match self.read_batch(start..end).await? {
-            entries if entries.is_empty() && start < end => self.read_batch(end..u64::MAX).await,
-            entries => Ok(entries),
-        }
-    }
-
-    async fn entries_stream<RB>(
-        &mut self,
-        range: RB,
-    ) -> impl Stream<Item = io::Result<Entry>> + OptionalSend
-    where
-        RB: RangeBounds<u64> + Clone + fmt::Debug + OptionalSend,
-    {
-        // Read in batches, because the range may not fit in memory.
-        let state = (self.clone(), bounds(&range), Vec::new().into_iter());
-        let next = |(log, mut range, mut read): (Self, Range<u64>, IntoIter<Entry>)| async move {
-            if read.len() == 0 && range.start < range.end {
-                read = log.read_batch(range.clone()).await?.into_iter();
-            }
-            let Some(entry) = read.next().filter(|it| it.index() == range.start) else {
-                return Ok(None);
-            };
-            range.start = entry.index() + 1;
-            Ok(Some((entry, (log, range, read))))
-        };
-        Box::pin(stream::try_unfold(state, next))
+        let end = lock(&self.tail).end_within_bytes(start..end, READ_BYTES_MAX);
+        self.read(start..end).await
     }
 
     async fn read_vote(&mut self) -> io::Result<Option<Vote>> {

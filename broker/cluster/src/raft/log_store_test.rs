@@ -129,18 +129,15 @@ async fn a_log_larger_than_its_cache_is_read_back_in_full_and_in_ranges() {
 }
 
 #[tokio::test]
-async fn replication_reads_past_a_purge_so_that_the_gap_is_detected() {
+async fn only_committed_entries_count_towards_the_backlog_of_the_state_machine() {
     let directory = tempfile::tempdir().unwrap();
     let mut log = open(directory.path());
-    append(&mut log, (1..=10).map(|index| log_id(3, index))).await;
-    log.purge(log_id(3, 5)).await.unwrap();
-    for (start, end, has_gap) in [(2, 4, true), (2, 8, true), (6, 8, false)] {
-        let request = openraft::raft::AppendEntriesRequest::<TypeConfig> {
-            vote: Vote::new(3, 7),
-            prev_log_id: Some(log_id(3, start - 1)),
-            entries: log.limited_get_log_entries(start, end).await.unwrap(),
-            leader_commit: None,
-        };
-        assert_eq!(crate::raft::rpc_client::has_gap(&request), has_gap, "{start}..{end}");
-    }
+    append_large(&mut log, 1..=40).await;
+    assert!(!log.is_far_ahead_of(0));
+    log.save_committed(Some(log_id(1, 40))).await.unwrap();
+    assert_eq!(
+        [0, 8, 9, 40].map(|applied| log.is_far_ahead_of(applied)),
+        [true, true, false, false]
+    );
+    log.writer.close();
 }

@@ -33,6 +33,7 @@ mod proposer;
 mod quorum_recovery;
 mod read_lease;
 mod record_edits;
+mod refusal;
 mod rejoin;
 mod rpc_client;
 mod rpc_server;

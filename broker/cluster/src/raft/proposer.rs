@@ -17,7 +17,7 @@ use bytes::{BufMut, BytesMut};
 use futures::StreamExt as _;
 use openraft::async_runtime::WatchReceiver;
 use openraft::errors::ClientWriteError;
-use openraft::raft::WriteResponse;
+use openraft::raft::{WriteOption, WriteResponse};
 use openraft::{AsyncRuntime, Instant, ServerState};
 use tokio::sync::mpsc;
 
@@ -303,7 +303,8 @@ impl<E: Environment> Proposer<E> {
         );
         let mut committed = Committed::default();
         let write = async {
-            let mut results = self.raft.client_write_many(entries).await.ok()?;
+            let mut results =
+                self.raft.client_write_many(entries, WriteOption::default()).await.ok()?;
             while let Some(result) = results.next().await {
                 let WriteResponse { log_id, response } = match result.ok()? {
                     Ok(written) => written,

@@ -23,6 +23,7 @@ use serde::{Deserialize, Serialize};
 
 use super::encoding::{decode_form, encode_form};
 use super::proposals::InstantOf;
+use super::refusal::Refusal;
 use super::rpc_client::kind;
 use super::rpc_server::LeaderContact;
 use super::sessions::AppliedIndex;
@@ -51,9 +52,6 @@ const QUORUM_CHECK_TIMEOUT: Duration = Duration::from_secs(2);
 /// Timeout for a lease renewal.
 const RENEWAL_TIMEOUT: Duration = Duration::from_millis(300);
 
-/// The response of a node that is not a leader with a confirmed quorum. Peers match this text.
-const NOT_LEADER: &str = "this broker does not lead the cluster";
-
 /// Why a read lease is refused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum LeaseError {
@@ -66,7 +64,7 @@ enum LeaseError {
 impl fmt::Display for LeaseError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::NotLeader => f.write_str(NOT_LEADER),
+            Self::NotLeader => f.write_str(Refusal::NotLeader.encode()),
             Self::NotMember(node) => {
                 write!(f, "node {node} is not a member of this cluster: add it first")
             }
@@ -132,7 +130,9 @@ impl<E: Environment> ReadLeases<E> {
                     Ok(Ok(_)) => true,
                     // Other errors mean an older version without this request, or a leader refusing
                     // a non-member.
-                    Ok(Err(LinkError::Refused { reason, .. })) => reason != NOT_LEADER,
+                    Ok(refused @ Err(LinkError::Refused { .. })) => {
+                        Refusal::of(&refused) != Some(Refusal::NotLeader)
+                    }
                     Ok(Err(_)) | Err(_) => false,
                 };
                 if is_leader {
@@ -257,7 +257,7 @@ impl<E: Environment> ReadLeases<E> {
         spawn::<E>(async move {
             match leases.wait_applied_or_expired(NodeId(node), log_index).await {
                 Some(()) => replier.reply(&[]),
-                None => replier.fail(NOT_LEADER),
+                None => replier.fail(Refusal::NotLeader.encode()),
             }
         });
     }

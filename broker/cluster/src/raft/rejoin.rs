@@ -7,7 +7,7 @@ use std::time::Duration;
 use broker_core::cluster_state::TermStart;
 use broker_core::types::NodeId;
 use openraft::async_runtime::WatchReceiver;
-use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, VoteRequest, VoteResponse};
+use openraft::raft::{AppendEntriesRequest, AppendError, AppendResult, VoteRequest, VoteResponse};
 use openraft::{AsyncRuntime, Instant};
 use tokio::sync::watch;
 
@@ -38,6 +38,12 @@ const LOG_REVERSION_LEVEL: u16 = 9;
 
 /// Ends the reason for a rebuild that the next process also reports as a loss.
 pub(super) const LOG_CONFLICT_SUFFIX: &str = "contradicts this broker's applied log";
+
+/// Whether a request skips log entries.
+fn has_gap<E: Environment>(request: &AppendEntriesRequest<TypeConfig<E>>) -> bool {
+    let next = super::open_storage::index_after(request.prev_log_id);
+    request.entries.iter().zip(next..).any(|(entry, index)| entry.log_id.index != index)
+}
 
 /// The state of a node that has just opened its storage.
 pub(super) fn initial_voting(directory: &DataDirectory, is_pristine: bool) -> io::Result<Voting> {
@@ -231,7 +237,8 @@ impl<E: Environment> ReplicaGuard<E> {
     /// Polls have term 0, and a leader checks its successor's log itself.
     pub(super) fn check_candidate(&self, request: &VoteRequest<TypeConfig<E>>) -> io::Result<()> {
         let voting = self.voting.borrow();
-        let is_exempt = request.vote.leader_id.term == 0 || request.leadership_transfer;
+        let is_exempt =
+            request.vote.leader_id.term == 0 || request.leadership_transfer_from.is_some();
         match is_exempt && voting.abstain_reason != AbstainReason::Damaged {
             true => Ok(()),
             false => voting.check_can_elect(request.last_log_id).map_err(io::Error::other),
@@ -241,14 +248,14 @@ impl<E: Environment> ReplicaGuard<E> {
     pub(super) async fn append_entries(
         &self,
         request: AppendEntriesRequest<TypeConfig<E>>,
-    ) -> io::Result<AppendEntriesResponse<TypeConfig<E>>> {
+    ) -> io::Result<AppendResult<TypeConfig<E>>> {
         let (vote, ids) = (request.vote, request.entries.iter().map(|entry| entry.log_id));
         // An older leader can skip entries that it has just purged.
-        if super::rpc_client::has_gap(&request) {
+        if has_gap(&request) {
             return Err(io::Error::other("the leader sent entries that are not consecutive"));
         }
         self.check_leader(vote, request.prev_log_id.into_iter().chain(ids))?;
-        let new_term = || AppendEntriesResponse::HigherVote(Vote::new(vote.leader_id.term + 1, 0));
+        let new_term = || Err(AppendError::HigherVote(Vote::new(vote.leader_id.term + 1, 0)));
         // A rolled-back voter has elected a second leader for this term.
         if self.stores.log.vote().is_some_and(|own| own.partial_cmp(&vote).is_none()) {
             return Ok(new_term());
@@ -259,9 +266,9 @@ impl<E: Environment> ReplicaGuard<E> {
             level.is_some_and(|level| level < LOG_REVERSION_LEVEL)
         };
         self.voting.send_if_modified(|it| match response {
-            AppendEntriesResponse::Success => !std::mem::replace(&mut it.has_matched, true),
+            Ok(_) => !std::mem::replace(&mut it.has_matched, true),
             // An older leader forgets this node's position only in a new term.
-            AppendEntriesResponse::Conflict
+            Err(AppendError::Conflict { .. })
                 if it.abstain_reason >= AbstainReason::Copied
                     && !it.has_forced_election
                     && is_leader_outdated() =>

@@ -5,6 +5,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use broker_core::types::NodeId;
+use bytes::Bytes;
 use futures::future::BoxFuture;
 use futures::stream::{BoxStream, Stream, StreamExt as _};
 use openraft::alias::WatchReceiverOf;
@@ -12,17 +13,17 @@ use openraft::async_runtime::WatchReceiver;
 use openraft::errors::{RPCError, ReplicationClosed, StreamingError, Timeout, Unreachable};
 use openraft::network::{RPCOption, RaftNetworkFactory, RaftNetworkV2, stream_append_sequential};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendResult,
-    TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendResult, SnapshotResponse, TransferLeaderRequest,
+    TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use openraft::{AsyncRuntime, OptionalSend, RPCTypes, RaftMetrics};
 
 use super::encoding::{
-    Layout, SnapshotMetaForm, VoteForm, decode, decode_form, encode, encode_form,
+    AppendResponse, Layout, SnapshotMetaForm, VoteForm, decode, decode_form, encode, encode_form,
 };
+use super::refusal::Refusal;
 use super::state_machine::StateMachine;
 use super::type_config::{Entry, MemberNode, Snapshot, TypeConfig, Vote};
-use super::vote_eligibility::ABSTAINS;
 use crate::frame::FRAME_BODY_BYTES_MAX;
 use crate::link_types::LinkError;
 use crate::runtime_traits::{Environment, PeerLinks};
@@ -93,7 +94,7 @@ pub(super) struct SnapshotPart {
 }
 
 type AppendResults<'s, E> =
-    BoxStream<'s, Result<StreamAppendResult<TypeConfig<E>>, RPCError<TypeConfig<E>>>>;
+    BoxStream<'s, Result<AppendResult<TypeConfig<E>>, RPCError<TypeConfig<E>>>>;
 
 /// Set once Raft has started.
 type Metrics<E> = Arc<OnceLock<WatchReceiverOf<TypeConfig<E>, RaftMetrics<TypeConfig<E>>>>>;
@@ -128,37 +129,28 @@ pub(super) struct Network<E: Environment> {
 }
 
 impl<E: Environment> Network<E> {
-    async fn call<T: Layout>(
+    /// The outer error is a timeout.
+    async fn try_call(
         &self,
         kind: u8,
         body: &[u8],
         timeout: Duration,
         action: RPCTypes,
-    ) -> Result<T, RPCError<TypeConfig<E>>> {
+    ) -> Result<Result<Bytes, LinkError>, RPCError<TypeConfig<E>>> {
         let response = self.links.request(self.target, kind, body);
-        match E::Runtime::timeout(timeout, response).await {
-            Ok(Ok(body)) => {
-                decode("answer", &body).map_err(|error| unreachable_error(&error.to_string()))
-            }
-            Ok(Err(error)) => Err(link_error(&error)),
-            Err(_) => Err(RPCError::Timeout(Timeout {
-                action,
-                id: self.links.node_id().0,
-                target: self.target.0,
-                timeout,
-            })),
-        }
+        let (id, target) = (self.links.node_id().0, self.target.0);
+        let error = |_| RPCError::Timeout(Timeout { action, id, target, timeout });
+        E::Runtime::timeout(timeout, response).await.map_err(error)
     }
 
-    async fn call_encoded<Q: Layout, T: Layout>(
+    async fn call(
         &self,
         kind: u8,
-        request: &Q,
-        option: &RPCOption,
+        body: &[u8],
+        timeout: Duration,
         action: RPCTypes,
-    ) -> Result<T, RPCError<TypeConfig<E>>> {
-        let body = encode(request).map_err(|error| unreachable_error(&error.to_string()))?;
-        self.call(kind, &body, option.soft_ttl(), action).await
+    ) -> Result<Bytes, RPCError<TypeConfig<E>>> {
+        self.try_call(kind, body, timeout, action).await?.map_err(unreachable_error)
     }
 
     /// An abstention counts as a vote if all other voters grant theirs, because one of them has
@@ -169,15 +161,17 @@ impl<E: Environment> Network<E> {
         request: &VoteRequest<TypeConfig<E>>,
         option: &RPCOption,
     ) -> Result<VoteResponse<TypeConfig<E>>, RPCError<TypeConfig<E>>> {
-        let response = self.call_encoded(kind, request, option, RPCTypes::Vote).await;
-        let abstains = response.as_ref().is_err_and(|error| error.to_string().contains(ABSTAINS));
+        let body = encode(request).map_err(unreachable_error)?;
+        let response = self.try_call(kind, &body, option.soft_ttl(), RPCTypes::Vote).await?;
+        let abstains = Refusal::of(&response) == Some(Refusal::Abstains);
+        let response = response.map_err(unreachable_error).and_then(decode_response);
         let Some(metrics) = self.metrics.get().filter(|_| abstains) else { return response };
         let mut others = Vec::from_iter(metrics.borrow_watched().membership_config.voter_ids());
         others.retain(|voter| ![self.target.0, self.links.node_id().0].contains(voter));
         for voter in others {
             let other = Self { target: NodeId(voter), ..self.clone() };
             let vote: VoteResponse<TypeConfig<E>> =
-                other.call_encoded(kind, request, option, RPCTypes::Vote).await?;
+                decode_response(other.call(kind, &body, option.soft_ttl(), RPCTypes::Vote).await?)?;
             if !vote.vote_granted {
                 return response;
             }
@@ -222,9 +216,7 @@ impl<E: Environment> Network<E> {
         snapshot: Snapshot,
     ) -> Result<SnapshotResponse<TypeConfig<E>>, RPCError<TypeConfig<E>>> {
         for segment in snapshot.snapshot.segments.iter() {
-            self.send_segment(segment)
-                .await
-                .map_err(|error| unreachable_error(&error.to_string()))?;
+            self.send_segment(segment).await.map_err(unreachable_error)?;
         }
         let content = snapshot.snapshot.range();
         let (initial, expected) = snapshot.snapshot.crcs;
@@ -249,11 +241,12 @@ impl<E: Environment> Network<E> {
                 content_bytes: read.len() as u32,
             };
             let header = encode_form(&(part, self.machine.terms(usize::MAX)));
-            let mut body = header.map_err(|error| unreachable_error(&error.to_string()))?.to_vec();
+            let mut body = header.map_err(unreachable_error)?.to_vec();
             body.extend_from_slice(&read);
             let timeout = SNAPSHOT_PART_TIMEOUT;
-            let response: Option<SnapshotResponse<TypeConfig<E>>> =
-                self.call(kind::SNAPSHOT, &body, timeout, RPCTypes::InstallSnapshot).await?;
+            let response: Option<SnapshotResponse<TypeConfig<E>>> = decode_response(
+                self.call(kind::SNAPSHOT, &body, timeout, RPCTypes::InstallSnapshot).await?,
+            )?;
             offset += read.len() as u64;
             // A response before the last part rejects the snapshot because of its vote.
             match response {
@@ -265,22 +258,16 @@ impl<E: Environment> Network<E> {
     }
 }
 
-fn unreachable_error<E: Environment>(reason: &str) -> RPCError<TypeConfig<E>> {
-    RPCError::Unreachable(Unreachable::from_string(reason))
+fn unreachable_error<E: Environment>(reason: impl ToString) -> RPCError<TypeConfig<E>> {
+    RPCError::Unreachable(Unreachable::from_string(reason.to_string()))
 }
 
-fn link_error<E: Environment>(error: &LinkError) -> RPCError<TypeConfig<E>> {
-    unreachable_error(&error.to_string())
+fn decode_response<E: Environment, T: Layout>(body: Bytes) -> Result<T, RPCError<TypeConfig<E>>> {
+    decode("response", &body).map_err(unreachable_error)
 }
 
-/// Whether a request skips log entries, which openraft does not check.
-pub(super) fn has_gap<E: Environment>(request: &AppendEntriesRequest<TypeConfig<E>>) -> bool {
-    let next = super::open_storage::index_after(request.prev_log_id);
-    request.entries.iter().zip(next..).any(|(entry, index)| entry.log_id.index != index)
-}
-
-/// Truncates `entries` to fit one frame. Returns true if any were removed.
-fn truncate_to_frame(entries: &mut Vec<Entry>) -> bool {
+/// Truncates `entries` to fit one frame.
+fn truncate_to_frame(entries: &mut Vec<Entry>) {
     let mut bytes = 0;
     for (position, entry) in entries.iter().enumerate() {
         bytes += match &entry.payload {
@@ -288,11 +275,9 @@ fn truncate_to_frame(entries: &mut Vec<Entry>) -> bool {
             openraft::EntryPayload::Blank | openraft::EntryPayload::Membership(_) => 1024,
         };
         if bytes > APPEND_BYTES_MAX && position > 0 {
-            entries.truncate(position);
-            return true;
+            return entries.truncate(position);
         }
     }
-    false
 }
 
 impl<E: Environment> RaftNetworkV2<TypeConfig<E>> for Network<E> {
@@ -325,30 +310,23 @@ impl<E: Environment> RaftNetworkV2<TypeConfig<E>> for Network<E> {
         &mut self,
         mut request: AppendEntriesRequest<TypeConfig<E>>,
         option: RPCOption,
-    ) -> Result<AppendEntriesResponse<TypeConfig<E>>, RPCError<TypeConfig<E>>> {
-        if has_gap(&request) {
-            return Err(unreachable_error("the next entries were purged"));
-        }
-        let is_truncated = truncate_to_frame(&mut request.entries);
-        let last = request.entries.last().map(|entry| entry.log_id);
-        let timeout = if last.is_some() { APPEND_TIMEOUT } else { option.soft_ttl() };
-        let body = match last {
-            Some(_) => encode(&request),
-            None => encode_form(&(request.to_form(), self.machine.terms(HEARTBEAT_TERMS))),
+    ) -> Result<AppendResult<TypeConfig<E>>, RPCError<TypeConfig<E>>> {
+        truncate_to_frame(&mut request.entries);
+        let (body, timeout) = match request.entries.is_empty() {
+            false => (encode(&request), APPEND_TIMEOUT),
+            true => {
+                let terms = self.machine.terms(HEARTBEAT_TERMS);
+                (encode_form(&(request.to_form(), terms)), option.soft_ttl())
+            }
         };
-        let body = body.map_err(|error| unreachable_error(&error.to_string()))?;
+        let body = body.map_err(unreachable_error)?;
         debug_assert!(body.len() <= FRAME_BODY_BYTES_MAX);
         let response = self.call(kind::APPEND, &body, timeout, RPCTypes::AppendEntries).await?;
-        match response {
-            AppendEntriesResponse::Success if is_truncated => {
-                Ok(AppendEntriesResponse::PartialSuccess(last))
-            }
-            AppendEntriesResponse::Conflict if self.has_acknowledged(&request) => {
-                let _ = self.links.send(self.target, kind::REVERTED, &[]);
-                Ok(response)
-            }
-            response => Ok(response),
+        let response = decode_form("response", &response).map_err(unreachable_error)?;
+        if matches!(response, AppendResponse::Conflict) && self.has_acknowledged(&request) {
+            let _ = self.links.send(self.target, kind::REVERTED, &[]);
         }
+        response.into_result(&request).map_err(unreachable_error)
     }
 
     async fn vote(
@@ -393,6 +371,7 @@ impl<E: Environment> RaftNetworkV2<TypeConfig<E>> for Network<E> {
         request: TransferLeaderRequest<TypeConfig<E>>,
         option: RPCOption,
     ) -> Result<TransferLeaderResponse<TypeConfig<E>>, RPCError<TypeConfig<E>>> {
-        self.call_encoded(kind::TRANSFER, &request, &option, RPCTypes::TransferLeader).await
+        let (body, timeout) = (encode(&request).map_err(unreachable_error)?, option.soft_ttl());
+        decode_response(self.call(kind::TRANSFER, &body, timeout, RPCTypes::TransferLeader).await?)
     }
 }

@@ -8,20 +8,22 @@ use std::time::Duration;
 
 use broker_core::types::NodeId;
 use bytes::{Buf, Bytes};
-use openraft::Instant;
-use openraft::raft::{AppendEntriesRequest, SnapshotResponse};
+use openraft::raft::{AppendEntriesRequest, SnapshotResponse, VoteRequest};
+use openraft::{AsyncRuntime, Instant};
 
 use super::RaftGroup;
 use super::encoding::{
-    AppendForm, Layout, VoteForm, decode, decode_form, decode_trailer, encode, encode_form,
+    AppendForm, AppendResponse, Layout, VoteForm, decode, decode_form, decode_trailer, encode,
+    encode_form,
 };
 use super::fetch_intact_messages::handle_copies_request;
 use super::proposals::InstantOf;
 use super::proposer::wait_for_spill;
+use super::read_lease::APPLIED_TIMEOUT;
+use super::refusal::Refusal;
 use super::rpc_client::{SnapshotPart, kind};
 use super::state_machine::StateMachine;
 use super::type_config::{Snapshot, SnapshotMeta, TypeConfig, Vote};
-use super::vote_eligibility::ABSTAINS;
 use crate::link_types::{LinkEvent, PeerHandler};
 use crate::replier::Replier;
 use crate::runtime_traits::{Environment, spawn};
@@ -103,9 +105,6 @@ impl<E: Environment> PeerHandler for RaftService<E> {
                 // The runtime polls new tasks in spawn order, so a link's requests reach openraft
                 // in order.
                 spawn::<E>(async move {
-                    if kind == kind::APPEND && body.len() > ENTRIES_BYTES_MIN {
-                        wait_for_spill::<E>(&group.stores.messages).await;
-                    }
                     reply(replier, handle_request(&group, from, kind, &body).await);
                 });
             }
@@ -160,6 +159,15 @@ async fn receive_snapshot<E: Environment>(
     encode(&Some(response))
 }
 
+/// Applies backpressure to the leader while entries arrive faster than they are applied or spilled.
+async fn wait_for_room<E: Environment>(group: &RaftGroup<E>) -> io::Result<()> {
+    wait_for_spill::<E>(&group.stores.messages).await;
+    let applied = group.machine.watch_applied();
+    let has_room = applied.wait_until(|| !group.stores.log.is_far_ahead_of(applied.get()));
+    let result = E::Runtime::timeout(APPLIED_TIMEOUT, has_room).await;
+    result.map_err(|_| io::Error::other("the follower is still applying earlier entries"))
+}
+
 async fn handle_request<E: Environment>(
     group: &RaftGroup<E>,
     from: NodeId,
@@ -169,14 +177,22 @@ async fn handle_request<E: Environment>(
     let raft = &group.raft;
     match kind {
         kind::APPEND => {
+            if body.len() > ENTRIES_BYTES_MIN {
+                wait_for_room(group).await?;
+            }
             let request: AppendEntriesRequest<TypeConfig<E>> = decode("AppendEntries", body)?;
             if request.entries.is_empty() {
                 group.guard.check_terms(request.vote, &decode_trailer::<AppendForm, Vec<_>>(body));
             }
-            encode(&group.guard.append_entries(request).await?)
+            encode_form(&AppendResponse::new(&group.guard.append_entries(request).await?))
         }
         kind::VOTE => {
-            let request = decode("RequestVote", body)?;
+            let mut request: VoteRequest<TypeConfig<E>> = decode("RequestVote", body)?;
+            if let Some(leader) = &mut request.leadership_transfer_from {
+                let own = group.stores.log.vote();
+                *leader =
+                    own.filter(|it| it.leader_id.term == leader.leader_id.term).unwrap_or(*leader);
+            }
             group.guard.check_candidate(&request)?;
             encode(&raft.vote(request).await.map_err(io::Error::other)?)
         }
@@ -187,7 +203,9 @@ async fn handle_request<E: Environment>(
             let (known_start, _) = group.state().last_proposal_of(from);
             encode_form(&(response.to_form(), known_start))
         }
-        kind::TRANSFER if group.is_abstaining() => Err(io::Error::other(ABSTAINS)),
+        kind::TRANSFER if group.is_abstaining() => {
+            Err(io::Error::other(Refusal::Abstains.encode()))
+        }
         kind::TRANSFER => {
             let request = decode("TransferLeader", body)?;
             encode(&raft.handle_transfer_leader(request).await.map_err(io::Error::other)?)

@@ -380,7 +380,7 @@ fn log_membership(log_index: u64, membership: &Membership<u64, MemberNode>) {
     let voters = membership.get_joint_config().iter();
     let voters: Vec<_> = voters.map(|set| names(&mut set.iter().copied())).collect();
     let voters = voters.join(" and ");
-    let learners = names(&mut membership.learner_ids());
+    let learners = names(&mut membership.non_write_voter_ids());
     tracing::info!(log_index, voters, learners, "membership applied");
 }
 

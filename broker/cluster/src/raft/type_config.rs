@@ -6,7 +6,7 @@ use broker_core::cluster_state::{CommandBatch, Outcome};
 use openraft::impls::leader_id_std::LeaderId;
 use openraft::impls::{BoxedErrorSource, InlineBatch, ProgressResponder};
 use openraft::vote::RaftLeaderId;
-use openraft::{EntryPayload, OptionalSend, RaftTypeConfig};
+use openraft::{ChangeMembers, EntryPayload, Membership, OptionalSend, RaftTypeConfig};
 use serde::{Deserialize, Serialize};
 
 use crate::runtime_traits::{Environment, Process};
@@ -38,7 +38,9 @@ impl<E: Environment> RaftTypeConfig for TypeConfig<E> {
     type Term = u64;
     type LeaderId = LeaderId<u64, u64>;
     type Vote = openraft::impls::Vote<Self::LeaderId>;
-    type Payload = EntryPayload<CommandBatch, u64, MemberNode>;
+    type Membership = Membership<u64, MemberNode>;
+    type MembershipEdit = ChangeMembers<u64, MemberNode>;
+    type Payload = EntryPayload<CommandBatch, Self::Membership>;
     type Entry = openraft::Entry<<Self::LeaderId as RaftLeaderId>::Committed, Self::Payload>;
     type AsyncRuntime = E::Runtime;
     type Responder<T>

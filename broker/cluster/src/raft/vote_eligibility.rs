@@ -1,9 +1,7 @@
 //! Decides whether a node that may have lost entries may take part in Raft. Pure. See ADR 26.
 
+use super::refusal::Refusal;
 use super::type_config::LogId;
-
-/// The response of a node that may have lost entries to a vote request. Peers match this text.
-pub(super) const ABSTAINS: &str = "this broker does not vote until it has caught up";
 
 const POLLING: &str = "this broker is comparing its log with those of the other voters";
 
@@ -54,7 +52,7 @@ impl Voting {
             AbstainReason::None => return Ok(()),
             AbstainReason::Restarted => have_all_responded || has_timed_out,
             AbstainReason::Copied => have_all_responded,
-            AbstainReason::Damaged => return Err(ABSTAINS),
+            AbstainReason::Damaged => return Err(Refusal::Abstains.encode()),
         };
         (is_informed && last >= longest_log).then_some(()).ok_or(POLLING)
     }

@@ -5,7 +5,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use openraft::AsyncRuntime;
-use openraft_rt_sim::SimRuntime;
 
 use super::connection::{Connection, FOREVER_SECONDS, Identity, Numbers};
 use crate::cluster::Cluster;
@@ -13,6 +12,7 @@ use crate::environment::sleep;
 use crate::event::{Client, Event};
 use crate::node::Node;
 use crate::random::Random;
+use crate::runtime::SimRuntime;
 
 /// The client ID. Its broker sees each disconnect immediately, so its requests are ordered even
 /// across brokers.

@@ -10,7 +10,6 @@ use bytes::Bytes;
 use mqtt_client::ProtocolVersion::V5;
 use mqtt_client::{Ack, Error, Input, Options, Session, request};
 use openraft::AsyncRuntime;
-use openraft_rt_sim::{SimInstant, SimRuntime};
 use tokio::sync::mpsc;
 
 use super::connect_race::HASTY;
@@ -21,6 +20,7 @@ use crate::event::{Client, Event};
 use crate::features::LIFETIME_SECONDS;
 use crate::node::Node;
 use crate::random::Random;
+use crate::runtime::{SimInstant, SimRuntime};
 use crate::worker::FromClient;
 
 /// The capacity of a client's receive queue, in chunks.

@@ -10,7 +10,6 @@ use broker_core::codec::packet::{Will, WillProperties};
 use broker_core::types::{PacketId, QoS};
 use mqtt_client::Ack;
 use openraft::AsyncRuntime;
-use openraft_rt_sim::SimRuntime;
 use tokio::sync::Notify;
 
 use super::connection::{Connection, FOREVER_SECONDS, Identity, Numbers, Outgoing};
@@ -21,6 +20,7 @@ use crate::event::{Event, MessageId};
 use crate::liveness::within;
 use crate::node::Node;
 use crate::random::Random;
+use crate::runtime::SimRuntime;
 
 const PREFIX: &str = "presence/";
 

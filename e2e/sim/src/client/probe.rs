@@ -6,7 +6,6 @@ use std::time::Duration;
 use broker_core::types::{PacketId, QoS};
 use mqtt_client::{Ack, AckKind};
 use openraft::AsyncRuntime;
-use openraft_rt_sim::SimRuntime;
 
 use super::connection::{Connection, Identity, Numbers, Outgoing};
 use super::packet::Incoming;
@@ -14,6 +13,7 @@ use crate::cluster::Cluster;
 use crate::event::{Event, MessageId};
 use crate::node::Node;
 use crate::random::Random;
+use crate::runtime::SimRuntime;
 
 /// A topic that durable sessions subscribe to.
 const TOPIC: &str = "t/probe";

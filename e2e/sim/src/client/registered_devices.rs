@@ -11,7 +11,6 @@ use broker_core::types::QoS;
 use broker_process::poison_free_lock::lock;
 use mqtt_client::Ack;
 use openraft::AsyncRuntime;
-use openraft_rt_sim::SimRuntime;
 
 use super::connection::{Connection, FOREVER_SECONDS, Identity, Numbers};
 use super::packet::Incoming;
@@ -19,6 +18,7 @@ use crate::cluster::Cluster;
 use crate::environment::{sleep, spawn};
 use crate::liveness::within;
 use crate::random::Random;
+use crate::runtime::SimRuntime;
 
 pub(super) const PREFIX: &str = "$events/presence/";
 const DEVICES: u64 = 4;

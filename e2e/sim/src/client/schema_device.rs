@@ -7,7 +7,6 @@ use broker_core::codec::packet::{Will, WillProperties};
 use broker_core::types::{PacketId, QoS};
 use mqtt_client::Ack;
 use openraft::AsyncRuntime;
-use openraft_rt_sim::SimRuntime;
 
 use super::connection::{Connection, FOREVER_SECONDS, Identity, Numbers, Outgoing};
 use super::packet::Incoming;
@@ -15,6 +14,7 @@ use super::probe::answer;
 use crate::cluster::Cluster;
 use crate::environment::sleep;
 use crate::random::Random;
+use crate::runtime::SimRuntime;
 use crate::schemas::{Ledger, PREFIX};
 
 /// How long a device waits for a PUBACK.

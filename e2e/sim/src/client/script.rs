@@ -5,13 +5,13 @@ use std::time::Duration;
 use broker_core::types::{PacketId, QoS};
 use mqtt_client::Ack;
 use openraft::AsyncRuntime;
-use openraft_rt_sim::SimRuntime;
 
 use super::connection::{Connection, FOREVER_SECONDS, Identity, Numbers, Outgoing};
 use super::packet::Incoming;
 use super::probe::answer;
 use crate::cluster::Cluster;
 use crate::random::Random;
+use crate::runtime::SimRuntime;
 
 /// How long the next packet may take.
 const PATIENCE: Duration = Duration::from_secs(5);

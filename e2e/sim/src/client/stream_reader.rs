@@ -3,7 +3,6 @@
 use broker_core::types::QoS;
 use mqtt_client::{Ack, AckKind, Inbox, ReasonCode};
 use openraft::AsyncRuntime;
-use openraft_rt_sim::SimRuntime;
 use test_kit::stream_checker::Role;
 
 use super::connection::{Connection, FOREVER_SECONDS, Identity, Numbers};
@@ -12,6 +11,7 @@ use crate::cluster::Cluster;
 use crate::environment::{sleep, spawn};
 use crate::event::{Client, Event};
 use crate::random::Random;
+use crate::runtime::SimRuntime;
 
 /// The percentage of messages that a group member fails: it rejects half and ignores half.
 const UNDONE_PERCENT: u64 = 4;

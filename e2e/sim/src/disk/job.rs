@@ -5,11 +5,11 @@ use std::sync::{Arc, Mutex};
 use broker_cluster::storage::{Job, JobHandle, Next};
 use broker_process::poison_free_lock::lock;
 use openraft::AsyncRuntime;
-use openraft_rt_sim::{SimInstant, SimRuntime};
 use tokio::sync::Notify;
 
 use super::mount::Mount;
 use crate::environment::{sleep, spawn};
+use crate::runtime::{SimInstant, SimRuntime};
 
 /// The half-open range of fsync latency, in milliseconds.
 const SYNC: (u64, u64) = (1, 6);

@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use openraft::AsyncRuntime;
-use openraft_rt_sim::SimRuntime;
 
 use crate::client::{Numbers, Script};
 use crate::cluster::Cluster;
@@ -11,6 +10,7 @@ use crate::counters::Count;
 use crate::environment::{elapsed, sleep};
 use crate::node::Node;
 use crate::random::Random;
+use crate::runtime::SimRuntime;
 
 /// How long readiness may lag, including one [`LEADERLESS`] period.
 const LAG: Duration = Duration::from_secs(15);

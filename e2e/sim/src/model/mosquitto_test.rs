@@ -7,11 +7,11 @@ use std::process::Command;
 use std::time::Duration;
 
 use openraft::AsyncRuntime;
-use openraft_rt_sim::SimRuntime;
 use test_kit::{Process, free_address, program};
 
 use super::clients::Network;
 use super::generator::generate;
+use crate::runtime::SimRuntime;
 
 struct Sockets(SocketAddr, BTreeMap<usize, TcpStream>);
 

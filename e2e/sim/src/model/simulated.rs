@@ -6,7 +6,6 @@ use std::time::Duration;
 use broker_core::cluster_state::Feature;
 use bytes::Bytes;
 use openraft::AsyncRuntime;
-use openraft_rt_sim::SimRuntime;
 use tokio::sync::mpsc::{self, error::TryRecvError};
 
 use super::clients::Network;
@@ -17,6 +16,7 @@ use crate::environment::{sleep, spawn};
 use crate::features::Features;
 use crate::history::History;
 use crate::random::Random;
+use crate::runtime::SimRuntime;
 use crate::worker::FromClient;
 use crate::{liveness, membership, node, policy};
 

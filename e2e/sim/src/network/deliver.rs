@@ -6,12 +6,12 @@ use broker_cluster::{FrameKind, LinkEvent, PeerHandler, Replier, ResponseSink};
 use broker_core::types::NodeId;
 use bytes::Bytes;
 use openraft::AsyncRuntime;
-use openraft_rt_sim::SimRuntime;
 
 use super::link::{End, Frame};
 use super::{DELAY, Network, State};
 use crate::counters::Count;
 use crate::environment::{elapsed, now, spawn};
+use crate::runtime::SimRuntime;
 
 /// Routes responses to the link that carried their requests.
 struct Answers {

@@ -4,7 +4,8 @@ use std::collections::{BTreeMap, VecDeque};
 
 use broker_core::types::NodeId;
 use bytes::Bytes;
-use openraft_rt_sim::SimInstant;
+
+use crate::runtime::SimInstant;
 use tokio::sync::oneshot;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -9,12 +9,12 @@ use broker_core::interest::Destination;
 use broker_core::types::{Claim, ClientId, ConnectionId};
 use broker_policy::{AuthDecision, Credential};
 use bytes::Bytes;
-use openraft_rt_sim::SimInstant;
 
 use super::Worker;
 use crate::environment::{now, sleep_until, spawn};
 use crate::event::Event;
 use crate::random::Random;
+use crate::runtime::SimInstant;
 
 impl Worker {
     /// Executes the engine's effects, and flushes its output.

@@ -15,7 +15,6 @@ use broker_core::state::{DelayLimits, ReplicatedState};
 use broker_core::types::{Claim, ClientId, ConnectionId, Millis, NodeId};
 use broker_policy::Policy;
 use bytes::Bytes;
-use openraft_rt_sim::SimInstant;
 use tokio::sync::mpsc;
 
 use crate::counters::Count;
@@ -24,6 +23,7 @@ use crate::features::Features;
 use crate::history::History;
 use crate::process_state::ProcessState;
 use crate::random::Random;
+use crate::runtime::SimInstant;
 use crate::schemas::{Extension, WorkerHooks, gate_of};
 
 /// Clients that a fenced or draining worker disconnects per batch.

@@ -4,7 +4,7 @@ use std::fmt::Debug;
 use broker_core::cluster_state::{CommandBatch, RetainedLimits};
 use openraft::entry::RaftEntry;
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderError,
+    AppendEntriesRequest, AppendError, SnapshotResponse, TransferLeaderError,
     TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use openraft::{EntryPayload, Membership};
@@ -80,11 +80,21 @@ fn the_wire_encoding_is_stable() {
         leader_commit: None,
     };
     fixed(&append, "0103090101010001030100 00".replace(' ', "").as_str());
-    fixed(&AppendEntriesResponse::<TypeConfig>::Success, "0100");
-    let partial = AppendEntriesResponse::<TypeConfig>::PartialSuccess(Some(log_id(3, 1)));
-    fixed(&partial, "0101010301");
-    fixed(&AppendEntriesResponse::<TypeConfig>::Conflict, "0102");
-    fixed(&AppendEntriesResponse::<TypeConfig>::HigherVote(vote), "0103030901");
+    let conflict = AppendError::Conflict { log_id: log_id(1, 0), hint: None };
+    for (bytes, result) in [
+        (&[1, 0][..], Ok(Some(log_id(3, 1)))),
+        (&[1, 2], Err(conflict)),
+        (&[1, 3, 3, 9, 1], Err(AppendError::HigherVote(vote))),
+    ] {
+        assert_eq!(encode_form(&AppendResponse::new(&result)).unwrap(), bytes);
+        let response: AppendResponse = decode_form("test", bytes).unwrap();
+        assert_eq!(response.into_result(&append).unwrap(), result);
+    }
+    let partial: AppendResponse = decode_form("test", &[1, 1, 1, 1, 0]).unwrap();
+    assert_eq!(partial.into_result(&append).unwrap(), Ok(Some(log_id(1, 0))));
+    let mut transfer = VoteRequest::<TypeConfig>::new(Vote::new(3, 9), None);
+    transfer.leadership_transfer_from = Some(Vote::new_committed(2, 0));
+    fixed(&transfer, "010309000001");
     fixed(&VoteRequest::<TypeConfig>::new(vote, None), "010309010000");
     fixed(&VoteResponse::<TypeConfig>::new(vote, Some(log_id(3, 1)), true), "0103090101010301");
     fixed(&Some(SnapshotResponse::<TypeConfig>::new(vote)), "0101030901");

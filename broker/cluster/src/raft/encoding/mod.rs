@@ -18,7 +18,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 pub(super) use log::{LogIdForm, SnapshotMetaForm, VoteForm};
-pub(super) use rpc::AppendForm;
+pub(super) use rpc::{AppendForm, AppendResponse};
 
 /// The version of all these formats.
 const VERSION: u8 = 1;

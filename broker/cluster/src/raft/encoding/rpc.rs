@@ -3,13 +3,13 @@
 use std::io;
 
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderError,
+    AppendEntriesRequest, AppendError, AppendResult, SnapshotResponse, TransferLeaderError,
     TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use serde::{Deserialize, Serialize};
 
-use super::Layout;
 use super::log::{EntryForm, LogIdForm, VoteForm};
+use super::{Layout, invalid_data};
 use crate::raft::type_config::{TypeConfig, Vote};
 use crate::runtime_traits::Environment;
 
@@ -43,34 +43,38 @@ impl<E: Environment> Layout for AppendEntriesRequest<TypeConfig<E>> {
     }
 }
 
+/// The response to AppendEntries. The leader takes the log IDs from its request.
 #[derive(Serialize, Deserialize)]
-pub(in crate::raft) enum AppendResponseForm {
+pub(in crate::raft) enum AppendResponse {
     Success,
     PartialSuccess(Option<LogIdForm>),
     Conflict,
     HigherVote(VoteForm),
 }
 
-impl<E: Environment> Layout for AppendEntriesResponse<TypeConfig<E>> {
-    type Form = AppendResponseForm;
-
-    fn to_form(&self) -> AppendResponseForm {
-        match self {
-            Self::Success => AppendResponseForm::Success,
-            Self::PartialSuccess(last) => AppendResponseForm::PartialSuccess(last.to_form()),
-            Self::Conflict => AppendResponseForm::Conflict,
-            Self::HigherVote(vote) => AppendResponseForm::HigherVote(vote.to_form()),
+impl AppendResponse {
+    pub(in crate::raft) fn new<E: Environment>(result: &AppendResult<TypeConfig<E>>) -> Self {
+        match result {
+            Ok(_) => Self::Success,
+            Err(AppendError::Conflict { .. }) => Self::Conflict,
+            Err(AppendError::HigherVote(vote)) => Self::HigherVote(vote.to_form()),
         }
     }
 
-    fn from_form(form: AppendResponseForm) -> io::Result<Self> {
-        Ok(match form {
-            AppendResponseForm::Success => Self::Success,
-            AppendResponseForm::PartialSuccess(last) => {
-                Self::PartialSuccess(Option::from_form(last)?)
+    pub(in crate::raft) fn into_result<E: Environment>(
+        self,
+        request: &AppendEntriesRequest<TypeConfig<E>>,
+    ) -> io::Result<AppendResult<TypeConfig<E>>> {
+        let previous = request.prev_log_id;
+        Ok(match self {
+            Self::Success => Ok(request.entries.last().map(|it| it.log_id).or(previous)),
+            Self::PartialSuccess(last) => Ok(Option::from_form(last)?),
+            Self::Conflict => {
+                let log_id =
+                    previous.ok_or_else(|| invalid_data("a conflict before the first entry"))?;
+                Err(AppendError::Conflict { log_id, hint: None })
             }
-            AppendResponseForm::Conflict => Self::Conflict,
-            AppendResponseForm::HigherVote(vote) => Self::HigherVote(Vote::from_form(vote)?),
+            Self::HigherVote(vote) => Err(AppendError::HigherVote(Vote::from_form(vote)?)),
         })
     }
 }
@@ -79,6 +83,7 @@ impl<E: Environment> Layout for AppendEntriesResponse<TypeConfig<E>> {
 pub(in crate::raft) struct VoteRequestForm {
     vote: VoteForm,
     last: Option<LogIdForm>,
+    /// Whether the leader of the previous term has requested the election.
     is_transfer: bool,
 }
 
@@ -89,15 +94,18 @@ impl<E: Environment> Layout for VoteRequest<TypeConfig<E>> {
         VoteRequestForm {
             vote: self.vote.to_form(),
             last: self.last_log_id.to_form(),
-            is_transfer: self.leadership_transfer,
+            is_transfer: self.leadership_transfer_from.is_some(),
         }
     }
 
     fn from_form(form: VoteRequestForm) -> io::Result<Self> {
+        let vote = Vote::from_form(form.vote)?;
+        // The voter knows which node leads that term.
+        let previous = Vote::new_committed(vote.leader_id.term.saturating_sub(1), 0);
         Ok(Self {
-            vote: Vote::from_form(form.vote)?,
+            vote,
             last_log_id: Option::from_form(form.last)?,
-            leadership_transfer: form.is_transfer,
+            leadership_transfer_from: form.is_transfer.then_some(previous),
         })
     }
 }
