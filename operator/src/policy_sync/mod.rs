@@ -2,7 +2,7 @@
 //!
 //! [`PolicySync`] compares digests and sends only changed records. It caches the brokers' last
 //! policy, so a typical edit is one request. After a restart it reads the digests again.
-//! [`survey()`] polls the brokers' enforcement status.
+//! `status_poll` polls the brokers' enforcement status.
 
 mod owners;
 mod push;
