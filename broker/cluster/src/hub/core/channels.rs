@@ -15,7 +15,9 @@ use crate::{Environment, WallClock};
 
 impl<E: Environment> HubState<E> {
     pub(super) fn open_channel(&mut self, now: Millis, node: NodeId) -> &mut Channel {
-        self.channels.entry(node).or_insert_with(|| Channel::new(now, self.incarnation))
+        self.channels.entry(node).or_insert_with(|| {
+            self.idle_channels.remove(&node).unwrap_or_else(|| Channel::new(now, self.incarnation))
+        })
     }
 
     /// Resends the kept batches on a new link, ahead of every frame that relies on their arrival.
@@ -126,8 +128,10 @@ impl<E: Environment> HubState<E> {
             self.send_heartbeat(now, node);
         }
         let members = self.departures.members();
-        self.channels
-            .retain(|node, it| members.contains(node) || it.is_linked() || !it.is_given_up());
+        let is_idle = |node: &NodeId, it: &mut Channel| {
+            !members.contains(node) && !it.is_linked() && it.is_given_up()
+        };
+        self.idle_channels.extend(self.channels.extract_if(.., is_idle));
     }
 
     /// Whether the links let this broker serve. Once it has missed messages, it is fenced until its

@@ -69,6 +69,8 @@ pub(super) struct HubState<E: Environment = Process> {
     incarnation: u64,
     /// One for each peer that supports reliable forwarding.
     channels: BTreeMap<NodeId, Channel>,
+    /// Those of former members. A process that returns remembers the batch numbers and gaps.
+    idle_channels: BTreeMap<NodeId, Channel>,
     /// The part of a heartbeat that is the same for all peers.
     own_heartbeat: Heartbeat,
     /// Whether connected clients may have missed a peer's messages.
@@ -127,6 +129,7 @@ impl<E: Environment> HubState<E> {
                 departures: Departures::default(),
                 incarnation: first.wrapping_add(parts.start),
                 channels: BTreeMap::new(),
+                idle_channels: BTreeMap::new(),
                 own_heartbeat: Heartbeat::default(),
                 has_gap: false,
                 parts: BTreeMap::new(),
