@@ -66,8 +66,8 @@ impl LastValue {
         let Some((seq, acknowledged)) = self.values.get(topic) else { return Ok(()) };
         let due = watcher.since.max(*acknowledged) + WAY;
         // A lookup reads the committed values, so it cannot start without a leader.
-        let awaits_leader =
-            watcher.last.is_empty() && self.leader.is_none_or(|it| elapsed() < it.1 + WAY);
+        let awaits_leader = !watcher.last.contains_key(topic)
+            && self.leader.is_none_or(|it| elapsed() < it.1 + WAY);
         if elapsed() < due || awaits_leader || !self.is_up_to_date(watcher) {
             return Ok(());
         }
