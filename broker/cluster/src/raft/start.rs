@@ -50,7 +50,7 @@ impl<E: Environment> RaftGroup<E> {
     }
 
     /// Recovers the node's state from disk and starts Raft on the current runtime. `links` has the
-    /// node ID from [`identify`](super::identify()), and must not have been started yet. `clock` is
+    /// node ID from [`super::load_identity`], and must not have been started yet. `clock` is
     /// shared with the workers.
     ///
     /// # Errors
