@@ -119,12 +119,14 @@ fn every_broker_reports_cluster_wide_statistics() {
     }
     clients.iter_mut().for_each(|client| client.send(&subscribe_to("$SYS/cluster/#", 0)));
     for client in &mut clients {
-        // A live message may come before SUBACK, which waits for the other brokers.
-        while client.receive().unwrap().kind() != SUBACK {}
         let mut wanted = vec!["clients/connected", "nodes/total", "subscriptions/count"];
         while !wanted.is_empty() {
-            let (topic, payload) = client.message();
-            wanted.retain(|name| topic != format!("$SYS/cluster/{name}") || payload != b"3");
+            // A value may come before SUBACK, which waits for the other brokers, and is not repeated.
+            let packet = client.receive().unwrap();
+            if packet.kind() != SUBACK {
+                let has = |name| packet.body.ends_with(format!("/{name}\x003").as_bytes());
+                wanted.retain(|name| !has(*name));
+            }
         }
     }
 }
