@@ -10,7 +10,7 @@
 //! | broker, verifying an MQTT client | client intermediate | [`Purpose::Client`] |
 //! | admin API, verifying the operator | admin intermediate | [`Purpose::Admin`] |
 //!
-//! The entry points are [`keep_authority`], [`ensure_leaf`] and, after querying the brokers,
+//! The entry points are [`reconcile_authority`], [`ensure_leaf`] and, after querying the brokers,
 //! [`advance_rotation`]. They take a Secret's data and the desired state, and return the new data
 //! with a reason. Time is a parameter; the only impurity is randomness for keys and serial numbers.
 //! This crate does not access Secrets or files.

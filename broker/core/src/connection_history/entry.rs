@@ -37,7 +37,7 @@ pub struct Entry {
     pub kind: ClientEventKind,
     /// When it last happened, Unix milliseconds.
     pub at_ms: u64,
-    /// The Client Identifier, [cut].
+    /// The Client Identifier, [truncated](truncate).
     pub client_id: Option<Arc<str>>,
     /// The username sent by the client, [cut].
     pub(crate) username: Option<Arc<str>>,

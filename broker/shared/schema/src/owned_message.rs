@@ -46,7 +46,7 @@ pub struct OwnedMessage {
 }
 
 impl OwnedMessage {
-    /// Copies a message without its [reserved properties](is_mark).
+    /// Copies a message without its [reserved properties](is_reserved_property).
     pub fn of(message: &Message) -> Self {
         let properties = message.properties;
         let user = properties.user.iter().filter(|(name, _)| !is_reserved_property(name));

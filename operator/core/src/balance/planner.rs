@@ -27,7 +27,7 @@ const CLIENTS_MAX: i64 = 1 << 26;
 /// The rate and retry settings for client moves.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Pace {
-    /// Disconnects per second, cluster-wide; 0 for the default [`pace`](crate::rollout::pace).
+    /// Disconnects per second, cluster-wide; 0 for the default [rate](crate::rollout::drain_rate).
     pub clients_per_second: u32,
     /// Whether ineffective moves are retried for a few minutes.
     pub retries_moves: bool,

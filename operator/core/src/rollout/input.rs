@@ -32,7 +32,7 @@ pub struct Settings {
     pub minimum_stable: SignedDuration,
     /// How long a broker may take to become ready before the rollout halts.
     pub ready_within: SignedDuration,
-    /// How many clients a drain moves each second; 0: the default [`pace`](super::pace).
+    /// How many clients a drain moves each second; 0: the default [rate](super::drain_rate).
     pub clients_per_second: u32,
 }
 

@@ -14,7 +14,7 @@ use crate::cluster::validate::Reader;
 pub struct ValidatedRollout {
     /// Whether disruptive actions are suspended.
     pub paused: bool,
-    /// Clients asked to reconnect each second; 0: the default [`pace`](super::pace).
+    /// Clients asked to reconnect each second; 0: the default [rate](super::drain_rate).
     pub clients_moved_per_second: u32,
     /// Whether clients are rebalanced.
     pub rebalance: bool,

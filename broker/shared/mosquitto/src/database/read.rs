@@ -18,7 +18,7 @@ use super::{
 };
 
 /// Reads a `mosquitto.db` or the SQLite plugin's file as of `now`. An empty file is an empty
-/// database, as in Mosquitto. `log` is the content of [`log_path`](super::log_path), or empty.
+/// database, as in Mosquitto. `log` is the content of [`wal_path`](super::wal_path), or empty.
 ///
 /// # Errors
 /// The file has an unsupported type or version, or is truncated or corrupt.
