@@ -42,6 +42,8 @@ mod worker;
 #[cfg(test)]
 mod claims_test;
 #[cfg(test)]
+mod grey_failure_test;
+#[cfg(test)]
 mod raft_test;
 #[cfg(test)]
 mod segments_test;

@@ -136,7 +136,7 @@ fn the_scrub_reads_the_log_no_faster_than_its_rate_limit() {
 }
 
 /// Starts three voters, each with confirmed state.
-async fn three_voters() -> (Cluster, Vec<Arc<Node>>) {
+pub(crate) async fn three_voters() -> (Cluster, Vec<Arc<Node>>) {
     let (cluster, nodes) = brokers(3).await;
     found(&nodes[0]).await;
     spawn(membership::keep(cluster.clone()));

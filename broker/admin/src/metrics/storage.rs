@@ -72,6 +72,8 @@ fn write_health(page: &mut Page, health: &BrokerHealth) -> Written {
     page.add_float(Kind::Gauge, "clock_offset_seconds", help, [], offset)?;
     let help = "1 while this broker's clock offset exceeds the tolerance.";
     page.metric(Kind::Gauge, "clock_skewed", help, health.clock_skewed.into())?;
+    let help = "1 while this broker's disk completes no writes.";
+    page.metric(Kind::Gauge, "disk_hung", help, health.disk_hung.into())?;
     let help = "1 while this broker's disk is nearly full.";
     page.metric(Kind::Gauge, "disk_low", help, health.disk_pressure.into())
 }

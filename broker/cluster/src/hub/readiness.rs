@@ -50,7 +50,7 @@ pub(super) struct ReadinessInputs {
     pub(super) has_arbiter: bool,
     /// Whether this node has caught up on durable subscriptions since it regained a leader.
     pub(super) is_state_current: bool,
-    /// Whether a full disk keeps this node behind its peers.
+    /// Whether a full or hung disk keeps this node behind its peers.
     pub(super) is_replica_stale: bool,
     pub(super) links: LinkHealth,
 }
@@ -135,7 +135,7 @@ impl Readiness {
         let mut cluster = self.check_cluster(now, facts);
         if facts.is_replica_stale {
             cluster = Err(not_ready(
-                "this broker's disk is too full to follow the Raft log: enlarge the volume",
+                "this broker's disk is full or hung, so it cannot follow the Raft log",
                 true,
             ));
         }

@@ -128,6 +128,9 @@ impl<E: Environment> RaftGroup<E> {
         if body.is_empty() {
             return self.handle_retained_request(from, replier);
         }
+        if self.is_replica_stale() && body != PING {
+            return replier.fail("this broker's replica is stale");
+        }
         if body == FLUSH_LINKS {
             let raft = self.clone();
             return spawn::<E>(async move {

@@ -15,16 +15,15 @@ use openraft::async_runtime::WatchReceiver;
 use openraft::{AsyncRuntime, Instant};
 use tokio::sync::Notify;
 
-use super::disk_reports::{DiskReport, Staleness, VoterDisks};
+use super::disk_reports::{DiskReport, Staleness, VoterDisks, WriteWatchdog};
 use super::encoding::{decode_form, encode_form};
-use super::leadership_transfer::{successors, transfer_to_first};
 use super::open_storage::Stores;
 use super::proposals::InstantOf;
 use super::rejoin::ReplicaGuard;
 use super::state_machine::StateMachine;
 use super::status::StatusReader;
 use super::type_config::Raft;
-use super::{GroupStatus, RaftGroup, RaftRole};
+use super::{GroupStatus, RaftGroup};
 use crate::frame::FrameKind;
 use crate::link_types::{LinkEvent, PeerHandler};
 use crate::replier::Replier;
@@ -38,9 +37,6 @@ const CHECK_INTERVAL_MIN: Duration = Duration::from_millis(100);
 /// Maximum interval between reports.
 const REPORT_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Delay between leadership transfer attempts.
-const TRANSFER_RETRY_DELAY: Duration = Duration::from_secs(30);
-
 /// How long a follower under disk pressure may make no progress before it replaces its replica.
 const STUCK_MAX: Duration = Duration::from_secs(5);
 
@@ -48,7 +44,7 @@ const STUCK_MAX: Duration = Duration::from_secs(5);
 const BURST_SHARE: u64 = 8;
 
 /// The latest report of each connected peer.
-#[derive(Default)]
+#[derive(Debug, Default)]
 pub(super) struct PeerDisks {
     reports: Mutex<BTreeMap<NodeId, DiskReport>>,
     pressure_changed: Notify,
@@ -70,26 +66,38 @@ impl PeerDisks {
         self.is_own_stale.load(Relaxed)
     }
 
-    /// Updates [`Self::is_own_stale`]. Unlike [`DiskMonitor`], it never waits for the disk.
-    pub(super) async fn watch_staleness<E: Environment>(
+    /// Detects a hung disk and a stale replica. Unlike [`DiskMonitor`], it never waits for the disk.
+    pub(super) async fn watch_own_disk<E: Environment>(
         self: Arc<Self>,
         status: Arc<StatusReader<E>>,
         stores: Arc<Stores<E>>,
     ) {
-        let (mut pressure, mut staleness) = (stores.writer.watch_disk_low(), Staleness::default());
-        while self.is_own_stale() || pressure.wait_for(|is_low| *is_low).await.is_ok() {
-            let status = status.get();
-            let peers = status.members.iter().map(|it| self.report_for(it.node).applied);
-            let is_stale = staleness.check(
-                status.last_applied_index.unwrap_or(0),
-                peers.max().unwrap_or(0),
-                stores.writer.is_stalled(),
-                stores.writer.free_bytes().is_some_and(|free| free < stores.log_segment_bytes()),
-            );
-            if self.is_own_stale.swap(is_stale, Relaxed) != is_stale {
-                self.pressure_changed.notify_one();
+        let (writer, mut pressure) = (&stores.writer, stores.writer.watch_disk_low());
+        let (mut watchdog, mut staleness) = (WriteWatchdog::default(), Staleness::default());
+        loop {
+            let mut interval = CHECK_INTERVAL_MIN;
+            if *pressure.borrow_and_update() || writer.is_hung() || self.is_own_stale() {
+                let status = status.get();
+                let peers = status.members.iter().map(|it| self.report_for(it.node).applied);
+                let is_stale = staleness.check(
+                    status.last_applied_index.unwrap_or(0),
+                    peers.max().unwrap_or(0),
+                    writer.is_stalled(),
+                    writer.free_bytes().is_some_and(|free| free < stores.log_segment_bytes()),
+                );
+                if self.is_own_stale.swap(is_stale, Relaxed) != is_stale {
+                    self.pressure_changed.notify_one();
+                }
+                E::Runtime::sleep(interval).await;
+            } else if E::Runtime::timeout(REPORT_INTERVAL, pressure.changed()).await.is_err() {
+                interval = REPORT_INTERVAL;
             }
-            E::Runtime::sleep(CHECK_INTERVAL_MIN).await;
+            let is_hung = watchdog.check(writer.oldest_pending(), interval);
+            match (writer.set_hung(is_hung), is_hung) {
+                (false, true) => tracing::error!("the disk completes no writes: check the volume"),
+                (true, false) => tracing::info!("the disk completes writes again"),
+                _ => {}
+            }
         }
     }
 }
@@ -127,7 +135,6 @@ struct MonitorState<E: Environment> {
     has_ballast: Option<bool>,
     sent: Option<(DiskReport, InstantOf<E>)>,
     refunded_at: Option<InstantOf<E>>,
-    transferred_at: Option<InstantOf<E>>,
     /// The applied index and the size of the segments, and since when this node is stuck there.
     stuck: Option<([u64; 2], InstantOf<E>)>,
 }
@@ -246,10 +253,6 @@ impl<E: Environment> DiskMonitor<E> {
         {
             self.hold_ballast(false).await;
         }
-        // A deposed leader keeps its role while the full disk blocks Raft, and is stuck as well.
-        if status.role == RaftRole::Leader {
-            self.transfer_leadership(status).await;
-        }
         // The entries that free space may lie beyond more data than this disk can hold.
         let applied = status.last_applied_index.unwrap_or(0);
         let needed = disks.replacement_bytes(applied, status.last_log_index.unwrap_or(0));
@@ -261,24 +264,6 @@ impl<E: Environment> DiskMonitor<E> {
         {
             self.hold_ballast(false).await;
             self.guard.rebuild(Part::Log, "the disk was too full to catch up with the leader");
-        }
-    }
-
-    /// Transfers leadership to a voter with free space, so that this node cannot stall the cluster.
-    async fn transfer_leadership(&mut self, status: &GroupStatus) {
-        let mut to = successors(&self.links, status);
-        to.retain(|node| self.peers.report_for(*node).headroom.is_some());
-        if to.is_empty()
-            || self.state.transferred_at.is_some_and(|at| at.elapsed() < TRANSFER_RETRY_DELAY)
-        {
-            return;
-        }
-        self.state.transferred_at = Some(InstantOf::<E>::now());
-        match transfer_to_first(&self.raft, &self.links, &self.status, &to).await {
-            Ok(to) => {
-                tracing::warn!(node_id = %to, "the disk is nearly full: transferring leadership")
-            }
-            Err(error) => tracing::warn!(%error, "cannot transfer leadership"),
         }
     }
 }
@@ -309,17 +294,18 @@ pub(super) async fn measure_records<E: Environment>(machine: StateMachine<E>) {
 }
 
 impl<E: Environment> RaftGroup<E> {
-    /// Whether a full disk keeps this node from applying entries that its peers have applied. It then
-    /// acts as if partitioned: it is fenced, proposes nothing, and the leader publishes its wills.
+    /// Whether a full or hung disk keeps this node from applying entries that its peers have applied. It
+    /// then acts as if partitioned: it is fenced, proposes nothing, and the leader publishes its wills.
     pub(crate) fn is_replica_stale(&self) -> bool {
         self.peer_disks.is_own_stale()
     }
 
-    /// This node's repairs, clock offset and disk pressure.
+    /// This node's repairs, clock offset and disk faults.
     #[must_use]
     pub fn health_report(&self) -> broker_admin_api::BrokerHealth {
         let mut report = self.health().report();
         report.disk_pressure = self.stores.is_disk_low();
+        report.disk_hung = self.stores.writer.is_hung();
         report.rejects_data = self.state().is_disk_low();
         report
     }

@@ -1,5 +1,7 @@
 //! Decisions based on the voters' disk space. Pure.
 
+use std::time::Duration;
+
 use serde::{Deserialize, Serialize};
 
 /// What a broker tells its peers about its disk.
@@ -11,7 +13,7 @@ pub(super) struct DiskReport {
     pub(super) applied: u64,
     /// The space that a follower needs to catch up from this broker.
     pub(super) replica_bytes: u64,
-    /// Whether its full disk keeps it behind the other brokers.
+    /// Whether its full or hung disk keeps it behind the other brokers.
     pub(super) is_stale: bool,
 }
 
@@ -24,7 +26,27 @@ impl DiskReport {
 /// Checks for which a full replica may lag while its log is writable. It may need a snapshot.
 const LAGGING_CHECKS_MAX: u32 = 10;
 
-/// Detects a replica that a full disk keeps behind its peers.
+/// How long a disk may complete no write before it counts as hung.
+const HUNG_AFTER: Duration = Duration::from_secs(5);
+
+/// Detects a hung disk.
+#[derive(Debug, Default)]
+pub(super) struct WriteWatchdog {
+    oldest_pending: Option<u64>,
+    waited: Duration,
+}
+
+impl WriteWatchdog {
+    /// Whether the disk is hung. It adds up the intervals, so a frozen process is not mistaken for one.
+    pub(super) fn check(&mut self, oldest_pending: Option<u64>, interval: Duration) -> bool {
+        let is_stuck = oldest_pending.is_some() && oldest_pending == self.oldest_pending;
+        self.waited = if is_stuck { self.waited + interval } else { Duration::ZERO };
+        self.oldest_pending = oldest_pending;
+        self.waited >= HUNG_AFTER
+    }
+}
+
+/// Detects a replica that a full or hung disk keeps behind its peers.
 #[derive(Debug, Default)]
 pub(super) struct Staleness {
     /// The index to apply, and the number of checks that it has been outstanding for.
@@ -121,6 +143,14 @@ mod tests {
         assert_eq!(found, [false, true, true, true, false]);
         assert!((10..50).all(|applied| !staleness.check(applied, applied + 1, false, true)));
         assert!((0..=LAGGING_CHECKS_MAX).any(|_| staleness.check(50, 99, false, true)));
+    }
+
+    #[test]
+    fn a_disk_is_hung_only_while_the_same_write_stays_pending() {
+        let (mut watchdog, interval) = (WriteWatchdog::default(), HUNG_AFTER / 2);
+        let pending = [None, None, None, Some(1), Some(1), Some(2), Some(2), Some(2), Some(3)];
+        let found = pending.map(|it| watchdog.check(it, interval));
+        assert_eq!(found, [false, false, false, false, false, false, false, true, false]);
     }
 
     #[test]

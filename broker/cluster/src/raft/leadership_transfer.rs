@@ -1,4 +1,5 @@
-//! Transfers leadership. Writes stop until the successor is elected, so it is probed first.
+//! Transfers leadership, on request or because the leader cannot do its job. Writes stop until the
+//! successor is elected, so it is probed first.
 
 use std::cmp::Reverse;
 use std::time::Duration;
@@ -16,6 +17,9 @@ use crate::runtime_traits::{Environment, PeerLinks};
 
 /// How long a voter may take to answer a probe.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// How often a leader checks its disk and its links.
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 impl<E: Environment> RaftGroup<E> {
     /// Transfers leadership to `to`, or to the most up-to-date voter. The status shows the result.
@@ -37,6 +41,52 @@ impl<E: Environment> RaftGroup<E> {
         };
         transfer_to_first(&self.raft, &self.links, &self.status, &candidates).await
     }
+
+    /// Transfers leadership, once per term, if this node's disk or links would stall the cluster.
+    pub(super) async fn step_down_when_impaired(self) {
+        let mut pressure = self.stores.writer.watch_disk_low();
+        let (mut was_unreachable, mut transferred_term) = (false, None);
+        loop {
+            let _ = E::Runtime::timeout(CHECK_INTERVAL, pressure.changed()).await;
+            let status = self.raft.is_leader().then(|| self.status());
+            let is_unreachable =
+                status.as_ref().is_some_and(|it| !has_quorum_links(&self.links, it));
+            // One check could fall between a link's reset and its reconnect.
+            let stays_unreachable =
+                std::mem::replace(&mut was_unreachable, is_unreachable) && is_unreachable;
+            let Some(status) = status.filter(|it| transferred_term != Some(it.term)) else {
+                continue;
+            };
+            let mut to = successors(&self.links, &status);
+            let reason = if stays_unreachable {
+                "most voters cannot connect to this broker"
+            } else if self.stores.writer.is_hung() {
+                "the disk is hung"
+            } else if *pressure.borrow() {
+                to.retain(|node| self.peer_disks.report_for(*node).headroom.is_some());
+                "the disk is nearly full"
+            } else {
+                continue;
+            };
+            if let Ok(to) = transfer_to_first(&self.raft, &self.links, &self.status, &to).await {
+                tracing::warn!(node_id = %to, "{reason}: transferring leadership");
+                transferred_term = Some(status.term);
+            }
+        }
+    }
+}
+
+/// The peers that are linked in both directions. Each node sends its requests on the link that it has
+/// dialled, so a follower needs both.
+pub(super) fn two_way_peers(links: &impl PeerLinks) -> Vec<NodeId> {
+    Vec::from_iter(links.accepted().into_iter().filter(|node| links.is_live(*node)))
+}
+
+/// Whether a majority of the voters could follow this node.
+pub(super) fn has_quorum_links(links: &impl PeerLinks, status: &GroupStatus) -> bool {
+    let (peers, voters) = (two_way_peers(links), status.members.iter().filter(|it| it.is_voter));
+    let linked = voters.clone().filter(|it| it.node == links.node_id() || peers.contains(&it.node));
+    linked.count() > voters.count() / 2
 }
 
 /// The other connected voters, longest log first.
@@ -48,7 +98,7 @@ pub(super) fn successors(links: &impl PeerLinks, status: &GroupStatus) -> Vec<No
 }
 
 /// Transfers leadership to the first of `candidates` that would campaign.
-pub(super) async fn transfer_to_first<E: Environment>(
+async fn transfer_to_first<E: Environment>(
     raft: &Raft<E>,
     links: &E::Links,
     status: &StatusReader<E>,
@@ -68,7 +118,7 @@ pub(super) async fn transfer_to_first<E: Environment>(
     Err(error)
 }
 
-/// A transfer from term 0 changes nothing, but a node that abstains rejects it.
+/// A transfer from term 0 changes nothing, but a node that cannot lead rejects it.
 async fn can_lead<E: Environment>(links: &E::Links, node: NodeId) -> bool {
     let this = links.node_id().0;
     let probe = TransferLeaderRequest::<TypeConfig<E>>::new(Vote::new(0, this), this, None);

@@ -17,6 +17,7 @@ use tokio::sync::watch;
 use super::Leadership;
 use super::clock_sync::NodeTime;
 use super::disk_pressure::PeerDisks;
+use super::leadership_transfer::two_way_peers;
 use super::proposals::{InstantOf, ProposalQueue};
 use super::sessions::SessionProposer;
 use super::state_machine::StateMachine;
@@ -208,7 +209,7 @@ pub(super) async fn maintain_sessions<E: Environment>(
     }
 }
 
-/// Processes that have sessions and have had no link, or a stale replica, for a while.
+/// Processes that have sessions and have lacked a link, or had a stale replica, for a while.
 fn failed_processes<E: Environment>(
     state: &ReplicatedState,
     links: &E::Links,
@@ -216,10 +217,9 @@ fn failed_processes<E: Environment>(
     failed_checks: &mut BTreeMap<(NodeId, u64), u32>,
 ) -> Vec<(NodeId, u64)> {
     let mut processes = state.processes();
-    let accepted = links.accepted();
+    let linked = two_way_peers(links);
     processes.retain(|(node, _)| {
-        let is_linked = links.is_live(*node) || accepted.contains(node);
-        *node != links.node_id() && (!is_linked || disks.report_for(*node).is_stale)
+        *node != links.node_id() && (!linked.contains(node) || disks.report_for(*node).is_stale)
     });
     failed_checks.retain(|process, _| processes.contains(process));
     processes.retain(|process| {

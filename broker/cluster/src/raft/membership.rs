@@ -81,7 +81,9 @@ pub enum MembershipError {
         lag: u64,
     },
     /// The node would not campaign, so a transfer would leave the cluster without a leader.
-    #[error("node {node} is repairing its data, or is unresponsive: wait, or choose another voter")]
+    #[error(
+        "node {node} is repairing its data, or has a disk or network fault: wait, or choose another voter"
+    )]
     CannotLead {
         /// The node.
         node: NodeId,

@@ -21,6 +21,7 @@ use openraft::raft::ReadPolicy;
 use openraft::{AsyncRuntime, Instant};
 use serde::{Deserialize, Serialize};
 
+use super::disk_pressure::PeerDisks;
 use super::encoding::{decode_form, encode_form};
 use super::proposals::InstantOf;
 use super::refusal::Refusal;
@@ -95,6 +96,8 @@ pub(super) struct ReadLeases<E: Environment> {
     raft: Raft<E>,
     links: E::Links,
     applied: Arc<AppliedIndex>,
+    /// A stale replica requests no lease, so that nobody waits for it.
+    disks: Arc<PeerDisks>,
     granted: Arc<Mutex<Option<GrantedLeases<E>>>>,
     /// The last node to confirm that it is leader with a quorum.
     confirmed_leader: LeaderContact<E>,
@@ -103,11 +106,17 @@ pub(super) struct ReadLeases<E: Environment> {
 }
 
 impl<E: Environment> ReadLeases<E> {
-    pub(super) fn new(raft: Raft<E>, links: E::Links, applied: Arc<AppliedIndex>) -> Self {
+    pub(super) fn new(
+        raft: Raft<E>,
+        links: E::Links,
+        applied: Arc<AppliedIndex>,
+        disks: Arc<PeerDisks>,
+    ) -> Self {
         Self {
             raft,
             links,
             applied,
+            disks,
             granted: Arc::default(),
             confirmed_leader: LeaderContact::default(),
             held_since: Arc::default(),
@@ -124,7 +133,7 @@ impl<E: Environment> ReadLeases<E> {
             let this = self.links.node_id();
             let leader = self.raft.server_metrics().borrow_watched().current_leader.map(NodeId);
             let mut pause = RENEWAL_INTERVAL;
-            if let Some(leader) = leader.filter(|leader| *leader != this) {
+            if let Some(leader) = leader.filter(|it| *it != this && !self.disks.is_own_stale()) {
                 let request = self.links.request(leader, kind::CONFIRM, &[]);
                 let is_leader = match E::Runtime::timeout(QUORUM_CHECK_TIMEOUT, request).await {
                     Ok(Ok(_)) => true,
@@ -191,7 +200,8 @@ impl<E: Environment> ReadLeases<E> {
     }
 
     async fn request_lease(&self, timeout: Duration) -> Option<LeaseGrant> {
-        let leader = self.raft.server_metrics().borrow_watched().current_leader.map(NodeId)?;
+        let leader = self.raft.server_metrics().borrow_watched().current_leader.map(NodeId);
+        let leader = leader.filter(|_| !self.disks.is_own_stale())?;
         if leader == self.links.node_id() {
             return self.grant_lease(leader).await.ok();
         }

@@ -115,6 +115,7 @@ impl<E: Environment> RaftNetworkFactory<TypeConfig<E>> for NetworkFactory<E> {
             machine: self.machine.clone(),
             metrics: Arc::clone(&self.metrics),
             target: NodeId(target),
+            is_probing: false,
         }
     }
 }
@@ -126,6 +127,8 @@ pub(super) struct Network<E: Environment> {
     machine: StateMachine<E>,
     metrics: Metrics<E>,
     target: NodeId,
+    /// Whether the last entries got no response. No more are sent until an empty request gets one.
+    is_probing: bool,
 }
 
 impl<E: Environment> Network<E> {
@@ -312,6 +315,11 @@ impl<E: Environment> RaftNetworkV2<TypeConfig<E>> for Network<E> {
         option: RPCOption,
     ) -> Result<AppendResult<TypeConfig<E>>, RPCError<TypeConfig<E>>> {
         truncate_to_frame(&mut request.entries);
+        if !request.entries.is_empty() && std::mem::replace(&mut self.is_probing, true) {
+            let probe = AppendEntriesRequest::<TypeConfig<E>> { entries: Vec::new(), ..request };
+            let body = encode(&probe).map_err(unreachable_error)?;
+            self.call(kind::APPEND, &body, APPEND_TIMEOUT, RPCTypes::AppendEntries).await?;
+        }
         let (body, timeout) = match request.entries.is_empty() {
             false => (encode(&request), APPEND_TIMEOUT),
             true => {
@@ -322,6 +330,7 @@ impl<E: Environment> RaftNetworkV2<TypeConfig<E>> for Network<E> {
         let body = body.map_err(unreachable_error)?;
         debug_assert!(body.len() <= FRAME_BODY_BYTES_MAX);
         let response = self.call(kind::APPEND, &body, timeout, RPCTypes::AppendEntries).await?;
+        self.is_probing = false;
         let response = decode_form("response", &response).map_err(unreachable_error)?;
         if matches!(response, AppendResponse::Conflict) && self.has_acknowledged(&request) {
             let _ = self.links.send(self.target, kind::REVERTED, &[]);

@@ -17,6 +17,7 @@ use super::encoding::{
     encode_form,
 };
 use super::fetch_intact_messages::handle_copies_request;
+use super::leadership_transfer::has_quorum_links;
 use super::proposals::InstantOf;
 use super::proposer::wait_for_spill;
 use super::read_lease::APPLIED_TIMEOUT;
@@ -32,6 +33,9 @@ use broker_process::poison_free_lock::lock;
 
 /// A larger AppendEntries contains entries and may wait for the disk. Heartbeats never wait.
 const ENTRIES_BYTES_MIN: usize = 1024;
+
+/// Delays the rejection of a snapshot part, because the leader then sends it again.
+const SNAPSHOT_RETRY_DELAY: Duration = Duration::from_secs(10);
 
 /// Dispatches the requests of other nodes to the parts of the group.
 pub(super) struct RaftService<E: Environment> {
@@ -76,6 +80,10 @@ impl<E: Environment> PeerHandler for RaftService<E> {
             kind::APPLIED_BY => group.read_leases.handle_applied_by_request(&body, replier),
             kind::CHECKSUM => reply(replier, group.machine.checksums.handle_checksum_request()),
             kind::REVERTED => group.guard.abstain(),
+            kind::SEGMENT | kind::SNAPSHOT if group.stores.writer.is_hung() => spawn::<E>(async {
+                E::Runtime::sleep(SNAPSHOT_RETRY_DELAY).await;
+                replier.fail("the follower's disk is hung");
+            }),
             kind::SEGMENT => {
                 let segments = Arc::clone(group.messages());
                 let receive = move || receive_segment(&segments, &body);
@@ -93,9 +101,9 @@ impl<E: Environment> PeerHandler for RaftService<E> {
                     reply(replier, receive_snapshot(&group, &incoming, from, &body).await);
                 });
             }
-            // The leader's retries would otherwise pile up in memory.
-            kind::APPEND if group.stores.writer.is_stalled() => {
-                replier.fail("the follower's disk is full");
+            // These wait for the disk, so their retries would pile up in memory.
+            kind::APPEND | kind::VOTE | kind::TRANSFER if group.stores.writer.is_stalled() => {
+                replier.fail("the follower's disk is full or hung");
             }
             _ => {
                 if kind == kind::APPEND {
@@ -205,6 +213,9 @@ async fn handle_request<E: Environment>(
         }
         kind::TRANSFER if group.is_abstaining() => {
             Err(io::Error::other(Refusal::Abstains.encode()))
+        }
+        kind::TRANSFER if !has_quorum_links(&group.links, &group.status()) => {
+            Err(io::Error::other("the follower has no links to a majority of the voters"))
         }
         kind::TRANSFER => {
             let request = decode("TransferLeader", body)?;

@@ -74,7 +74,12 @@ impl<E: Environment> RaftGroup<E> {
         let (time, limits) = (NodeTime::new(clock, machine.state()), config.session_limits);
         let session_proposer =
             SessionProposer::new(this, start, limits, proposals.clone(), state, time.clone());
-        let read_leases = ReadLeases::new(raft.clone(), links.clone(), machine.watch_applied());
+        let read_leases = ReadLeases::new(
+            raft.clone(),
+            links.clone(),
+            machine.watch_applied(),
+            peer_disks.clone(),
+        );
         let guard = ReplicaGuard::new(
             raft.clone(),
             links.clone(),
@@ -115,7 +120,7 @@ impl<E: Environment> RaftGroup<E> {
             spawn::<E>(group.read_leases.clone().monitor_leader_quorum());
             spawn::<E>(group.read_leases.clone().keep_renewing(clock, group.state()));
         }
-        group.spawn_maintenance(&config.timing);
+        group.spawn_maintenance(&config);
         spawn::<E>(announce_level::<E>(group.links.clone(), level.current.clone()));
         spawn::<E>(level.raise());
         group.manage_disk(config.timing.reclaim_delay);
@@ -143,13 +148,16 @@ impl<E: Environment> RaftGroup<E> {
         let compactor = Compactor::new(raft.clone(), status.clone(), stores.clone(), peers.clone());
         self.spawn_while_running(compactor.run(delay));
         self.spawn_while_running(expire_queued(raft.clone(), self.state(), time, proposer, delay));
-        self.spawn_while_running(peers.clone().watch_staleness(status.clone(), stores.clone()));
+        self.spawn_while_running(peers.clone().watch_own_disk(status.clone(), stores.clone()));
         self.spawn_while_running(measure_records(machine));
         self.spawn_while_running(DiskMonitor::new(raft, links, status, stores, guard, peers).run());
     }
 
-    fn spawn_maintenance(&self, timing: &RaftTiming) {
+    fn spawn_maintenance(&self, RaftConfig { timing, is_standalone, .. }: &RaftConfig) {
         let Self { raft, machine, proposals, time, .. } = self;
+        if !is_standalone {
+            self.spawn_while_running(self.clone().step_down_when_impaired());
+        }
         spawn::<E>(finish_joint_consensus(raft.clone()));
         spawn::<E>(generate_cluster_secret(raft.clone(), machine.secret(), proposals.clone()));
         spawn::<E>(schedule_snapshots(raft.clone(), self.stores.clone(), *timing));

@@ -69,6 +69,10 @@ struct Shared {
     stats: LogWriterStats,
     space: FreeSpace,
     is_rotation_due: AtomicBool,
+    /// The appends that have been queued, and those that are durable.
+    queued: AtomicU64,
+    completed: AtomicU64,
+    is_hung: AtomicBool,
     index: Arc<Mutex<EntryIndex>>,
 }
 
@@ -118,6 +122,9 @@ impl LogWriter {
             stats: LogWriterStats::default(),
             space: FreeSpace::default(),
             is_rotation_due: AtomicBool::default(),
+            queued: AtomicU64::default(),
+            completed: AtomicU64::default(),
+            is_hung: AtomicBool::default(),
             index: file.index(),
         });
         let (watch, checkpoint) = (SpaceMonitor::new(directory), file.checkpoint.clone());
@@ -217,10 +224,28 @@ impl LogWriter {
         self.shared.space.snapshot_bytes()
     }
 
-    /// Whether a write is waiting for disk space.
+    /// Whether a write is waiting for disk space, or for a hung disk.
     #[must_use]
     pub fn is_stalled(&self) -> bool {
-        self.shared.space.is_stalled.load(Ordering::Relaxed)
+        self.shared.space.is_stalled.load(Ordering::Relaxed) || self.is_hung()
+    }
+
+    /// The number of the oldest append that is not durable yet, unless it waits for disk space.
+    pub(crate) fn oldest_pending(&self) -> Option<u64> {
+        let Shared { queued, completed, space, .. } = &*self.shared;
+        let completed = completed.load(Ordering::Relaxed);
+        let is_pending = completed < queued.load(Ordering::Relaxed);
+        (is_pending && !space.is_stalled.load(Ordering::Relaxed)).then_some(completed)
+    }
+
+    /// Whether an append has been [pending](Self::oldest_pending) for too long.
+    pub(crate) fn is_hung(&self) -> bool {
+        self.shared.is_hung.load(Ordering::Relaxed)
+    }
+
+    /// The writer thread cannot notice that itself. Returns the previous value.
+    pub(crate) fn set_hung(&self, is_hung: bool) -> bool {
+        self.shared.is_hung.swap(is_hung, Ordering::Relaxed)
     }
 
     /// Makes the next append, even an empty one, start a new file if the disk has space for it.
@@ -268,6 +293,7 @@ impl Shared {
         }
         queue.records.extend(append.records);
         queue.bytes += append.bytes;
+        self.queued.fetch_add(1, Ordering::Relaxed);
         queue.completions.push(append.completion);
         Some(Ok(()))
     }
@@ -322,7 +348,10 @@ impl BatchWriter {
         };
         self.shared.space_available.notify_waiters();
         match self.write(&records) {
-            Ok(()) => completions.into_iter().for_each(|completion| completion(Ok(()))),
+            Ok(()) => {
+                self.shared.completed.fetch_add(completions.len() as u64, Ordering::Relaxed);
+                completions.into_iter().for_each(|completion| completion(Ok(())));
+            }
             Err(WriteError::Full(_)) if !is_closing => {
                 self.watch.check_while_full(&self.shared.space);
                 self.stalled = Some((records, completions));

@@ -14,6 +14,9 @@ pub struct BrokerHealth {
     pub abstains: bool,
     /// Whether this broker's disk has less free space than its reserve.
     pub disk_pressure: bool,
+    /// Whether this broker's disk has completed no pending write for five seconds.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub disk_hung: bool,
     /// Whether this broker rejects new data because of its own or other brokers' disk pressure.
     pub rejects_data: bool,
     /// This broker's clock minus the cluster time, in milliseconds.

@@ -1,4 +1,4 @@
-//! Describes a broker's disk pressure, repairs and clock skew, for every place that reports them.
+//! Describes a broker's disk faults, repairs and clock skew, for every place that reports them.
 
 use broker_admin_api::latest::BrokerStatus;
 use broker_admin_api::{Repair, RepairState};
@@ -6,6 +6,8 @@ use broker_admin_api::{Repair, RepairState};
 /// A fault of a broker's disk or clock, most severe first. The names are condition reasons.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum HostFault {
+    /// The disk completes no writes.
+    DiskHung,
     /// The disk is nearly full.
     DiskPressure,
     /// Damaged data had no intact copy.
@@ -38,6 +40,9 @@ impl HostFault {
     #[must_use]
     pub const fn advice(self) -> &'static str {
         match self {
+            Self::DiskHung => {
+                "Check the volume and its node. The broker resumes when the disk does."
+            }
             Self::DiskPressure => {
                 "Enlarge the volume, lower a stream's retention, or delete queued or orphaned data."
             }
@@ -79,13 +84,17 @@ impl HostReport {
             let summary = format!("{name} has a nearly full disk");
             lasting(HostFault::DiskPressure, summary, "messages that must be stored are rejected")
         });
+        let hung = health.disk_hung.then(|| {
+            let summary = format!("{name} has a disk that completes no writes");
+            lasting(HostFault::DiskHung, summary, "it cannot store messages or vote")
+        });
         let clock = health.clock_skewed.then(|| {
             let summary =
                 format!("{name} has a clock that is {}", format_offset(health.clock_offset_ms));
             lasting(HostFault::ClockSkew, summary, "it may reject valid certificates and tokens")
         });
         let repairs = health.repairs.iter().filter_map(|repair| Self::of_repair(name, repair));
-        disk.into_iter().chain(clock).chain(repairs).collect()
+        hung.into_iter().chain(disk).chain(clock).chain(repairs).collect()
     }
 
     fn of_repair(broker: &str, repair: &Repair) -> Option<Self> {

@@ -13,7 +13,7 @@ use broker_admin_api::{
     ReceivedDiagnosis, SilentBroker,
 };
 
-use HostFault::{ClockSkew, DataLost, DiskPressure, Diverged, Repaired, Repairing};
+use HostFault::{ClockSkew, DataLost, DiskHung, DiskPressure, Diverged, Repaired, Repairing};
 pub use capacity_certificates::limit_problems;
 pub use disk_and_clock::{HostFault, HostReport};
 
@@ -114,7 +114,7 @@ impl HealthInputs<'_> {
             of_objects.clear();
         }
         let faults = [
-            self.host_problems(Critical, &[DiskPressure, DataLost]),
+            self.host_problems(Critical, &[DiskHung, DiskPressure, DataLost]),
             Vec::from_iter(self.quorum_problem()),
             self.unresponsive.iter().map(|silent| self.unresponsive_problem(silent)).collect(),
             self.expired_certificates(),
@@ -151,7 +151,9 @@ impl HealthInputs<'_> {
             for report in HostReport::of(status).iter().filter(|it| faults.contains(&it.fault)) {
                 let title = format!("Broker {}", report.summary);
                 let detail = match report.fault {
-                    DiskPressure | ClockSkew => format!("As a result, {}.", report.detail),
+                    DiskHung | DiskPressure | ClockSkew => {
+                        format!("As a result, {}.", report.detail)
+                    }
                     _ => format!("Details: {}.", report.detail),
                 };
                 let texts = [&title, &detail, report.fault.advice()];

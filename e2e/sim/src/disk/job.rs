@@ -1,6 +1,7 @@
 //! Runs the storage threads' jobs as tasks, with the disk's latency before each step.
 
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 use broker_cluster::storage::{Job, JobHandle, Next};
 use broker_process::poison_free_lock::lock;
@@ -16,6 +17,9 @@ const SYNC: (u64, u64) = (1, 6);
 
 /// The fsync latency range of a slow disk.
 const SLOW_SYNC: (u64, u64) = (50, 900);
+
+/// How often a job checks whether a hung disk has recovered.
+const HUNG_POLL: Duration = Duration::from_millis(50);
 
 struct Task {
     /// `None` during a step, and once it is done.
@@ -37,8 +41,8 @@ impl Task {
             let (least, most) = if mount.disk.volume().is_slow { SLOW_SYNC } else { SYNC };
             let latency = mount.disk.volume().random.millis(least, most);
             sleep(latency).await;
-            if mount.disk.volume().is_hung {
-                mount.process.ended().await;
+            while mount.disk.volume().is_hung && !mount.process.is_over() {
+                sleep(HUNG_POLL).await;
             }
             match self.steps(false) {
                 Next::Idle(None) => self.wake.notified().await,

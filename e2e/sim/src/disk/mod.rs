@@ -66,7 +66,7 @@ pub(crate) struct Volume {
     pub(crate) failure: Option<(Failure, u64)>,
     pub(crate) capacity: u64,
     pub(crate) is_slow: bool,
-    /// Background jobs make no progress until the process ends.
+    /// Background jobs make no progress. A restart ends that.
     pub(crate) is_hung: bool,
     /// Whether it was ever damaged or full, or returned an error.
     pub(crate) was_faulty: bool,

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::{block, note};
+use super::{block, note, repair_later};
 use crate::cluster::Cluster;
 use crate::counters::Count;
 use crate::environment::{elapsed, sleep};
@@ -44,4 +44,15 @@ pub(crate) async fn break_links(cluster: Cluster, mut random: Random, until: Dur
             sleep(outage + random.millis(50, 800)).await;
         }
     }
+}
+
+/// A firewall drops a random subset of the connections, each in the direction in which it is opened.
+pub(super) fn block_dials(cluster: &Cluster, random: &mut Random) {
+    let nodes = Vec::from_iter(cluster.nodes().iter().map(|node| node.id));
+    let pairs = nodes.iter().flat_map(|from| nodes.iter().map(|to| (*from, *to)));
+    let pairs = Vec::from_iter(pairs.filter(|(from, to)| from != to && random.percent(30)));
+    let pause = random.millis(1000, 12_000);
+    pairs.iter().for_each(|(from, to)| cluster.network.block_dial(*from, *to));
+    note(cluster, Count::DialsBlocked, format!("{pairs:?} cannot dial for {pause:.1?}"));
+    repair_later(cluster, pause, pairs);
 }

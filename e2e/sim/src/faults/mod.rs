@@ -20,7 +20,7 @@ pub(crate) use links::break_links;
 pub(crate) use storage::damage;
 
 /// The faults, each named by one of its counters, with its weight.
-const FAULTS: [(Count, usize); 23] = [
+const FAULTS: [(Count, usize); 25] = [
     (Count::Killed, 4),
     (Count::KilledInWrite, 3),
     (Count::AllKilled, 1),
@@ -32,7 +32,9 @@ const FAULTS: [(Count, usize); 23] = [
     (Count::TakenOut, 1),
     (Count::ClockAhead, 4),
     (Count::DefinitionRemoved, 1),
+    (Count::DialsBlocked, 1),
     (Count::DiskSlow, 1),
+    (Count::DiskHung, 1),
     (Count::DiskFull, 2),
     (Count::DiskLost, 2),
     (Count::DamageDuringJoin, 2),
@@ -73,6 +75,8 @@ pub(crate) async fn harm(cluster: &Cluster, random: &mut Random, until: Duration
             Count::ClockAhead => set_clock(cluster, random, wrong_clock),
             Count::DefinitionRemoved => crate::archive::remove_definition(cluster, random),
             Count::DiskSlow => storage::slow_disk(cluster, random, place),
+            Count::DiskHung => storage::hang_disk(cluster, random, place),
+            Count::DialsBlocked => links::block_dials(cluster, random),
             Count::DiskFull => storage::fill_disk(cluster, random, place),
             _ => {
                 let random = Random::new(random.number(), "damage");
@@ -84,7 +88,8 @@ pub(crate) async fn harm(cluster: &Cluster, random: &mut Random, until: Duration
     cluster.take_all_in();
     for disk in (0..cluster.size()).map(|place| cluster.disk(place)) {
         let mut volume = disk.volume();
-        (volume.is_slow, volume.failure, volume.capacity) = (false, None, LARGE_BYTES);
+        (volume.is_slow, volume.is_hung) = (false, false);
+        (volume.failure, volume.capacity) = (None, LARGE_BYTES);
     }
     cluster.history.note(Event::Healed);
 }

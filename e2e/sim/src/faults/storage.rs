@@ -163,6 +163,16 @@ pub(super) fn slow_disk(cluster: &Cluster, random: &mut Random, place: usize) {
     });
 }
 
+pub(super) fn hang_disk(cluster: &Cluster, random: &mut Random, place: usize) {
+    let (disk, pause) = (cluster.disk(place), random.millis(2000, 12_000));
+    disk.volume().is_hung = true;
+    note(cluster, Count::DiskHung, format!("the disk of place {place} hangs for {pause:.1?}"));
+    spawn(async move {
+        sleep(pause).await;
+        disk.volume().is_hung = false;
+    });
+}
+
 /// Another program takes all or most of a disk's free space for a while.
 pub(super) fn fill_disk(cluster: &Cluster, random: &mut Random, place: usize) {
     let (disk, pause) = (cluster.disk(place), random.millis(500, 8000));

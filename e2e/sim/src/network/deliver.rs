@@ -29,7 +29,7 @@ impl ResponseSink for Answers {
 impl State {
     /// Records a frame's arrival at a node.
     fn note_arrival(&mut self, node: NodeId, serial: u64, number: u64, frame: &Frame) {
-        let latest = self.arrived.entry(node).or_default();
+        let (latest, bytes) = self.arrived.entry(node).or_default();
         if number < *latest {
             self.tally.count(Count::FramesOvertaken);
         }
@@ -39,6 +39,7 @@ impl State {
         self.digest.add_number(number);
         match frame {
             Frame::Message { kind, call, body } => {
+                *bytes += body.len();
                 if *kind == FrameKind::SNAPSHOT_PART {
                     self.tally.count(Count::SnapshotsSent);
                 }
@@ -87,9 +88,9 @@ impl Network {
     /// Delivers a frame, unless the direction is blocked.
     fn arrive(&self, serial: u64, from: End, frame: Frame, number: u64) {
         let frame = self.with(|state| {
+            let is_blocked = state.is_blocked(state.links.get(&serial)?, from);
             let link = state.links.get_mut(&serial)?;
             let direction = link.direction(from);
-            let is_blocked = state.blocked.contains(&direction);
             let lane = link.lane(from);
             if is_blocked || !lane.held.is_empty() {
                 lane.held.push_back(frame);
@@ -141,16 +142,14 @@ impl Network {
             let mut released = Vec::new();
             for (serial, link) in &mut state.links {
                 for from in [End::Dialler, End::Acceptor] {
-                    if !state.blocked.contains(&link.direction(from)) {
-                        let held = std::mem::take(&mut link.lane(from).held);
-                        released.extend(held.into_iter().map(|frame| (*serial, from, frame)));
-                    }
+                    let held = std::mem::take(&mut link.lane(from).held);
+                    released.extend(held.into_iter().map(|frame| (*serial, from, frame)));
                 }
             }
             released
         });
         for (serial, from, frame) in released {
-            // Immediately, because later frames are already in flight.
+            // Immediately, because later frames are already in flight. A blocked one is held again.
             self.arrive(serial, from, frame, 0);
         }
     }
@@ -158,6 +157,7 @@ impl Network {
     /// Closes one end. The other end is notified or times out.
     pub(super) fn close(&self, serial: u64, end: End) {
         let closed = self.with(|state| {
+            let is_blocked = state.is_blocked(state.links.get(&serial)?, end);
             let link = state.links.get_mut(&serial)?;
             if !link.is_open(end) {
                 return None;
@@ -165,7 +165,6 @@ impl Network {
             link.shut(end);
             let (node, peer) = link.direction(end);
             let is_other_open = link.is_open(end.other());
-            let is_blocked = state.blocked.contains(&(node, peer));
             if !is_other_open {
                 state.links.remove(&serial);
             }

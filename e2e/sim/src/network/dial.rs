@@ -52,9 +52,10 @@ impl State {
     fn silent_links(&mut self) -> Vec<u64> {
         let mut silent = Vec::new();
         for (serial, link) in &mut self.links {
-            let is_blocked = [End::Dialler, End::Acceptor]
-                .iter()
-                .any(|from| self.blocked.contains(&link.direction(*from)));
+            let is_blocked = self.firewalled.contains(&link.direction(End::Dialler))
+                || [End::Dialler, End::Acceptor]
+                    .iter()
+                    .any(|from| self.blocked.contains(&link.direction(*from)));
             link.silent_looks = if is_blocked { link.silent_looks + 1 } else { 0 };
             if link.silent_looks > SILENT_LOOKS_MAX {
                 silent.push(*serial);
@@ -71,7 +72,8 @@ impl State {
         let mut dials = Vec::new();
         for (dialler, acceptor) in self.pairs() {
             let is_blocked = self.blocked.contains(&(dialler, acceptor))
-                || self.blocked.contains(&(acceptor, dialler));
+                || self.blocked.contains(&(acceptor, dialler))
+                || self.firewalled.contains(&(dialler, acceptor));
             if !is_blocked
                 && !self.is_dialled(dialler, acceptor)
                 && self.random.percent(DIAL_PERCENT)
@@ -107,6 +109,7 @@ impl State {
         for (a, b) in self.pairs() {
             let is_well = self.is_dialled(a, b)
                 && !self.blocked.contains(&(a, b))
+                && !self.firewalled.contains(&(a, b))
                 && self.slow.get(&(a, b)).is_none_or(|slow| *slow < DELAY_TROUBLE_MILLIS);
             if !is_well {
                 self.troubled.insert(a, now);

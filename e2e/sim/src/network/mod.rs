@@ -44,6 +44,8 @@ struct State {
     last_link: u64,
     /// Partitioned directions.
     blocked: BTreeSet<(NodeId, NodeId)>,
+    /// The (dialler, acceptor) pairs whose connections a firewall drops.
+    firewalled: BTreeSet<(NodeId, NodeId)>,
     /// The maximum added latency per direction, in milliseconds.
     slow: BTreeMap<(NodeId, NodeId), u64>,
     /// When each node last lacked a fast two-way link to a running peer.
@@ -53,8 +55,8 @@ struct State {
     digest: Digest,
     /// Frames sent so far; each has its number.
     sent: u64,
-    /// The number of the latest frame that has arrived at a node.
-    arrived: BTreeMap<NodeId, u64>,
+    /// The number of the latest frame that has arrived at a node, and the bytes of all its requests.
+    arrived: BTreeMap<NodeId, (u64, usize)>,
 }
 
 /// A node's network endpoint.
@@ -66,6 +68,14 @@ struct Port {
     is_open: bool,
 }
 
+impl State {
+    /// Whether the frames from one end of a link are held back.
+    fn is_blocked(&self, link: &Link, from: link::End) -> bool {
+        self.blocked.contains(&link.direction(from))
+            || self.firewalled.contains(&(link.dialler, link.acceptor))
+    }
+}
+
 impl Network {
     pub(crate) fn new(random: Random, tally: Tally) -> Self {
         let network = Self(Arc::new(Mutex::new(State {
@@ -74,6 +84,7 @@ impl Network {
             links: BTreeMap::new(),
             last_link: 0,
             blocked: BTreeSet::new(),
+            firewalled: BTreeSet::new(),
             slow: BTreeMap::new(),
             troubled: BTreeMap::new(),
             tally,
@@ -141,6 +152,16 @@ impl Network {
         self.with(|state| state.blocked.insert((from, to)));
     }
 
+    /// Drops the connections that one node opens to another. Those of the other keep working.
+    pub(crate) fn block_dial(&self, dialler: NodeId, acceptor: NodeId) {
+        self.with(|state| state.firewalled.insert((dialler, acceptor)));
+    }
+
+    #[cfg(test)]
+    pub(crate) fn received_bytes(&self, node: NodeId) -> usize {
+        self.with(|state| state.arrived.get(&node).map_or(0, |it| it.1))
+    }
+
     /// Resets the links between two nodes. Their frames in flight are lost.
     pub(crate) fn reset(&self, one: NodeId, other: NodeId) {
         for (dialler, acceptor) in [(one, other), (other, one)] {
@@ -161,6 +182,7 @@ impl Network {
     pub(crate) fn heal(&self) {
         self.with(|state| {
             state.blocked.clear();
+            state.firewalled.clear();
             state.slow.clear();
         });
         self.release();
@@ -171,6 +193,7 @@ impl Network {
         self.with(|state| {
             for direction in directions {
                 state.blocked.remove(direction);
+                state.firewalled.remove(direction);
                 state.slow.remove(direction);
             }
         });

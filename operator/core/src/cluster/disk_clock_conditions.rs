@@ -12,6 +12,8 @@ use crate::rollout::Observed;
 
 /// False while a broker's disk is nearly full. `Ready` then has the same reason.
 pub const DISK_SPACE_AVAILABLE: &str = "DiskSpaceAvailable";
+/// False while a broker's disk completes no writes.
+pub const DISKS_RESPONSIVE: &str = "DisksResponsive";
 /// False during a repair, and after a loss.
 pub const DATA_INTACT: &str = "DataIntact";
 /// False while a broker's clock differs from the cluster time.
@@ -21,7 +23,8 @@ pub const CLOCKS_IN_SYNC: &str = "ClocksInSync";
 pub const DATES_REJECTED: &str = HostReport::DATES_REJECTED;
 
 /// Each condition, and its reason without a fault.
-const HEALTHY: [(&str, &str); 3] = [
+const HEALTHY: [(&str, &str); 4] = [
+    (DISKS_RESPONSIVE, "NoHungDisk"),
     (DISK_SPACE_AVAILABLE, "NoDiskPressure"),
     (DATA_INTACT, "NoDamage"),
     (CLOCKS_IN_SYNC, "NoClockSkew"),
@@ -31,6 +34,7 @@ const SEPARATOR: &str = "; ";
 
 const fn condition_type(fault: HostFault) -> &'static str {
     match fault {
+        HostFault::DiskHung => DISKS_RESPONSIVE,
         HostFault::DiskPressure => DISK_SPACE_AVAILABLE,
         HostFault::ClockSkew => CLOCKS_IN_SYNC,
         HostFault::DataLost | HostFault::Diverged | HostFault::Repairing | HostFault::Repaired => {

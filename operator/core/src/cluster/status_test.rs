@@ -383,6 +383,11 @@ impl Case {
 fn each_host_fault_names_its_broker_in_a_condition_an_event_the_plugin_and_the_console() {
     use crate::diagnosis::{BrokerEvidence, Evidence, diagnose};
     for (health, state, summary) in [
+        (
+            "disk_hung: true",
+            "DisksResponsive False DiskHung",
+            "has a disk that completes no writes",
+        ),
         ("disk_pressure: true", "DiskSpaceAvailable False DiskPressure", "has a nearly full disk"),
         (
             "{clock_skewed: true, clock_offset_ms: -7199990}",

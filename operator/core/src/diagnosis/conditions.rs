@@ -6,7 +6,9 @@ use operator_api::cluster::FoundedFrom;
 use super::{Area, Evidence, Symptom};
 use crate::backup;
 use crate::cluster::BROKER_CANNOT_START;
-use crate::cluster::disk_clock_conditions::{CLOCKS_IN_SYNC, DATA_INTACT, DISK_SPACE_AVAILABLE};
+use crate::cluster::disk_clock_conditions::{
+    CLOCKS_IN_SYNC, DATA_INTACT, DISK_SPACE_AVAILABLE, DISKS_RESPONSIVE,
+};
 use crate::cluster::routes::ROUTES_ACCEPTED;
 use crate::cluster::workload_faults::{POD_NOT_CREATED, STORAGE_CLASS_DIFFERS, VOLUME_DELETED};
 
@@ -117,7 +119,9 @@ fn classify_condition(condition: &Condition) -> Option<(Area, bool)> {
         ("Available", "False", _) => (Area::Readiness, true),
         ("PolicyInSync", "False", _) => (Area::Policy, true),
         ("SourcesAnswer" | "RevocationCurrent", "False", _) => (Area::Source, false),
-        (DISK_SPACE_AVAILABLE | DATA_INTACT | CLOCKS_IN_SYNC, "False", _) => (Area::Host, true),
+        (DISKS_RESPONSIVE | DISK_SPACE_AVAILABLE | DATA_INTACT | CLOCKS_IN_SYNC, "False", _) => {
+            (Area::Host, true)
+        }
         (DATA_INTACT, _, "Repaired") => (Area::Host, false),
         ("LinksStable", "False", _) => (Area::Membership, true),
         ("CertificatesRenewed", "False", _) => (Area::Certificate, false),

@@ -254,11 +254,18 @@ fn disk(volume_bytes: u64) -> [Alert; 2] {
     ]
 }
 
-fn hosts() -> [Alert; 4] {
+fn hosts() -> [Alert; 5] {
     let repairs = |state: &str| {
         format!(r#"max by (pod) (mqtt_broker_storage_repairs{{$brokers,state="{state}"}}) > 0"#)
     };
     [
+        Alert {
+            name: "MqttDiskHung",
+            severity: CRITICAL,
+            expression: "max by (pod) (mqtt_broker_disk_hung{$brokers}) == 1".into(),
+            pending_seconds: MINUTE,
+            summary: "A broker's disk completes no writes, so it cannot store messages or vote.",
+        },
         Alert {
             name: "MqttStorageRepaired",
             severity: WARNING,

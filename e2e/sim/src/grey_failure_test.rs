@@ -1,0 +1,123 @@
+//! Tests of faults that leave all brokers running: broken links and hung disks.
+
+use std::time::Duration;
+
+use broker_cluster::raft::RaftRole;
+use broker_core::types::NodeId;
+use openraft::AsyncRuntime;
+
+use crate::client::{Numbers, Script};
+use crate::cluster::Cluster;
+use crate::environment::sleep;
+use crate::raft_test::three_voters;
+use crate::random::Random;
+use crate::runtime::SimRuntime;
+use crate::{liveness, membership, policy};
+
+/// The time from a fault until clients are served.
+const RECOVERY: Duration = Duration::from_secs(15);
+
+/// The (dialler, acceptor) pairs among the leader, which is 0, and two followers.
+const LINKS: [(usize, usize); 6] = [(0, 1), (1, 0), (0, 2), (2, 0), (1, 2), (2, 1)];
+
+/// Waits until all brokers serve, and returns their slots, the leader's first.
+async fn leader_first(cluster: &Cluster) -> [usize; 3] {
+    assert_eq!(liveness::serving(cluster).await, None);
+    let (leader, _) = membership::leader(cluster).unwrap();
+    let first = (0..3).find(|place| node_id(cluster, *place) == leader.id).unwrap();
+    [first, (first + 1) % 3, (first + 2) % 3]
+}
+
+fn node_id(cluster: &Cluster, place: usize) -> NodeId {
+    cluster.place(place, |host| host.id)
+}
+
+/// Whether a broker commits a retained message of this size.
+async fn serves(cluster: &Cluster, place: usize, bytes: usize, numbers: &Numbers) -> bool {
+    let random = &mut Random::new(1, "client");
+    let publish = async {
+        let mut client = Script::connect(cluster, place, "canary", false, random, numbers).await?;
+        client.store("canary", 1, bytes, true).await
+    };
+    SimRuntime::timeout(Duration::from_secs(2), publish).await.is_ok_and(|it| it.is_ok())
+}
+
+#[test]
+fn two_brokers_that_can_dial_each_other_serve_with_any_combination_of_one_way_links() {
+    SimRuntime::with_seed(1).block_on(async {
+        let ((cluster, _), numbers) = (three_voters().await, Numbers::default());
+        policy::establish(&cluster).await;
+        for mask in (1..64).filter(|mask| (0..3).any(|pair| mask >> (2 * pair) & 3 == 0)) {
+            let places = leader_first(&cluster).await;
+            let blocked = (0..6).filter(|bit| mask >> bit & 1 == 1).map(|bit| LINKS[bit]);
+            let blocked = Vec::from_iter(blocked);
+            let id = |index: usize| node_id(&cluster, places[index]);
+            blocked.iter().for_each(|(from, to)| cluster.network.block_dial(id(*from), id(*to)));
+            sleep(RECOVERY).await;
+            let mut serving = 0;
+            for place in places {
+                let is_ready = cluster.node(place).unwrap().is_ready();
+                assert_eq!(serves(&cluster, place, 0, &numbers).await, is_ready, "{blocked:?}");
+                serving += usize::from(is_ready);
+            }
+            assert_eq!(serving, 2, "{blocked:?}");
+            cluster.network.heal();
+        }
+    });
+}
+
+#[test]
+fn a_broker_with_a_hung_disk_is_fenced_and_named_and_gets_no_entries_until_it_recovers() {
+    const MESSAGE_BYTES: usize = 50_000;
+    SimRuntime::with_seed(1).block_on(async {
+        let ((cluster, _), numbers) = (three_voters().await, Numbers::default());
+        policy::establish(&cluster).await;
+        for role in [RaftRole::Follower, RaftRole::Leader] {
+            let mut places = leader_first(&cluster).await;
+            places.rotate_left(usize::from(role == RaftRole::Follower));
+            let hung = cluster.node(places[0]).unwrap();
+            hung.disk.volume().is_hung = true;
+            assert!(serves(&cluster, places[1], MESSAGE_BYTES, &numbers).await);
+            sleep(RECOVERY).await;
+            for place in places {
+                let (node, is_hung) = (cluster.node(place).unwrap(), place == places[0]);
+                assert_eq!(node.raft.health_report().disk_hung, is_hung, "{role:?}");
+                assert_eq!(node.is_ready(), !is_hung, "{role:?}");
+                assert_eq!(serves(&cluster, place, 0, &numbers).await, !is_hung, "{role:?}");
+            }
+            let before = cluster.network.received_bytes(hung.id);
+            sleep(RECOVERY).await;
+            let bytes = cluster.network.received_bytes(hung.id) - before;
+            assert!(bytes < 2 * MESSAGE_BYTES, "the {role:?} has received {bytes} bytes");
+            hung.disk.volume().is_hung = false;
+            assert_eq!(liveness::serving(&cluster).await, None);
+            assert!(!hung.life.is_over() && !hung.raft.health_report().disk_hung);
+        }
+    });
+}
+
+#[test]
+fn a_subscription_made_during_a_link_outage_gets_each_retained_value_once_and_in_order() {
+    SimRuntime::with_seed(1).block_on(async {
+        let ((cluster, _), numbers) = (three_voters().await, Numbers::default());
+        policy::establish(&cluster).await;
+        let ([_, here, there], random) =
+            (leader_first(&cluster).await, &mut Random::new(1, "clients"));
+        let publisher = Script::connect(&cluster, here, "publisher", false, random, &numbers).await;
+        let subscriber =
+            Script::connect(&cluster, there, "subscriber", false, random, &numbers).await;
+        let (mut publisher, mut subscriber) = (publisher.unwrap(), subscriber.unwrap());
+        let (here, there) = (node_id(&cluster, here), node_id(&cluster, there));
+        cluster.network.block(here, there);
+        cluster.network.reset(here, there);
+        sleep(Duration::from_secs(1)).await;
+        for seq in 1..=3 {
+            publisher.store("state/door", seq, 0, true).await.unwrap();
+        }
+        subscriber.subscribe("state/");
+        sleep(Duration::from_secs(3)).await;
+        cluster.network.heal();
+        let values = subscriber.collect(9).await;
+        assert!(values.is_sorted_by(|a, b| a < b) && values.ends_with(&[3]), "{values:?}");
+    });
+}
