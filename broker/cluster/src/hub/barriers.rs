@@ -17,6 +17,9 @@ use crate::raft::RaftGroup;
 /// Polling interval of a barrier that waits for a peer link to reconnect.
 const RESEND_POLL: Duration = Duration::from_millis(20);
 
+/// The same for a link that may stay down until one side is fenced.
+const OUTAGE_POLL: Duration = Duration::from_millis(100);
+
 /// Waits for a barrier, and reports it to its worker behind the effects of all applied entries.
 pub(super) async fn pass_barrier<E: Environment>(
     core: Weak<Mutex<HubState<E>>>,
@@ -39,8 +42,17 @@ async fn wait_barrier<E: Environment>(
     kind: BarrierKind,
 ) -> bool {
     let is_resending = || core.upgrade().is_some_and(|core| lock(&core).is_resending());
-    if let Some(nodes) = raft.wait_barrier(kind).await {
-        return core.upgrade().is_some_and(|core| lock(&core).includes_all_senders(&nodes));
+    let is_interrupted = || core.upgrade().is_some_and(|core| lock(&core).has_interrupted_link());
+    while let Some(nodes) = raft.wait_barrier(kind).await {
+        let is_complete =
+            core.upgrade().is_some_and(|core| lock(&core).includes_all_senders(&nodes));
+        if is_complete || !is_interrupted() {
+            return is_complete;
+        }
+        // A lookup would send values whose predecessors have yet to arrive.
+        while is_interrupted() {
+            E::Runtime::sleep(OUTAGE_POLL).await;
+        }
     }
     // Acknowledgements must not wait for a broker that has crashed.
     if kind != BarrierKind::Forwarded && is_resending() {

@@ -71,6 +71,8 @@ pub(super) struct Heartbeat {
     pub(super) is_serving: bool,
     /// The members with which the sender completes no round trip.
     pub(super) unreachable: Vec<NodeId>,
+    /// The members that are [silent](super::channel::Channel::is_silent), which shows sooner.
+    pub(super) silent: Vec<NodeId>,
     /// The members that must fence themselves. Only a leader with a quorum sets it.
     pub(super) fenced: Option<Vec<NodeId>>,
 }

@@ -11,6 +11,8 @@ use super::Heartbeat;
 pub(in crate::hub) struct Verdict<'a> {
     /// The members that it cannot reach. They are dead, or fence themselves.
     pub(in crate::hub) unreachable: &'a [NodeId],
+    /// The members that it has not heard from just now.
+    pub(in crate::hub) silent: &'a [NodeId],
     /// The members that must fence themselves, because they cannot reach another.
     pub(in crate::hub) fenced: &'a [NodeId],
 }

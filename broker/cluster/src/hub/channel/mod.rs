@@ -304,6 +304,11 @@ impl Channel {
             && now.since(self.link_changed_at) < ACKNOWLEDGE_MILLIS_MAX
     }
 
+    /// Whether the link is closed, or several heartbeats are overdue.
+    pub(super) fn is_silent(&self, now: Millis) -> bool {
+        !self.is_linked || now.since(self.heard_at) >= FILTER_LEASE_MILLIS
+    }
+
     /// Whether a round trip was completed recently.
     pub(super) fn is_reachable(&self, now: Millis) -> bool {
         now.since(self.round_trip_at) < UNREACHABLE_MILLIS

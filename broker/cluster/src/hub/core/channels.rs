@@ -90,7 +90,8 @@ impl<E: Environment> HubState<E> {
                 self.channels.get(&leader).filter(|it| it.is_reachable(now))?.peer.as_ref()?
             }
         };
-        Some(Verdict { unreachable: &heartbeat.unreachable, fenced: heartbeat.fenced.as_ref()? })
+        let Heartbeat { unreachable, silent, fenced, .. } = heartbeat;
+        Some(Verdict { unreachable, silent, fenced: fenced.as_ref()? })
     }
 
     /// Sends the heartbeats, and gives up on peers. `is_sound` is false while this broker may be the
@@ -107,10 +108,13 @@ impl<E: Environment> HubState<E> {
         }
         let unreachable = self.member_channels().filter(|(_, it)| it.is_unreachable(now));
         let unreachable = unreachable.map(|(node, _)| node).collect();
+        let silent = self.member_channels().filter(|(_, it)| it.is_silent(now));
+        let silent = silent.map(|(node, _)| node).collect();
         let followers = self.member_channels().filter(|(_, it)| it.is_reachable(now));
         let followers = followers.filter_map(|(node, it)| Some((node, it.peer.as_ref()?)));
         let fenced = self.is_quorum_fresh.then(|| choose_fenced(&followers.collect()));
-        self.own_heartbeat = Heartbeat { is_serving, unreachable, fenced, ..Heartbeat::default() };
+        self.own_heartbeat =
+            Heartbeat { is_serving, unreachable, silent, fenced, ..Heartbeat::default() };
         for node in Vec::from_iter(self.channels.keys().copied()) {
             let has_leader_lost_it = !self.departures.members().contains(&node)
                 || self.verdict(now).is_some_and(|it| it.unreachable.contains(&node));
@@ -169,6 +173,19 @@ impl<E: Environment> HubState<E> {
     pub(in crate::hub) fn includes_all_senders(&self, nodes: &BTreeSet<NodeId>) -> bool {
         nodes.contains(&self.this)
             && self.channels.iter().all(|(node, it)| it.is_given_up() || nodes.contains(node))
+    }
+
+    /// Whether a link is down although the leader still hears its peer. That peer keeps committing
+    /// messages, and their live copies arrive once the link is back.
+    pub(in crate::hub) fn has_interrupted_link(&self) -> bool {
+        let now = self.clock.now();
+        let is_heard = |node| {
+            self.leadership.leader.is_some_and(|it| it != node && it != self.this)
+                && self.verdict(now).is_some_and(|it| !it.silent.contains(&node))
+        };
+        self.member_channels().any(|(node, it)| {
+            it.is_silent(now) && !it.is_given_up() && it.is_peer_serving() && is_heard(node)
+        })
     }
 
     /// Whether a barrier would overtake batches that are about to be resent.
