@@ -54,6 +54,8 @@ pub(crate) enum Event {
     Joins { node: NodeId },
     /// A node left the cluster, and its state is no longer updated.
     Leaves { node: NodeId },
+    /// The disk of a node hangs until this time.
+    DiskHangs { node: NodeId, until: std::time::Duration },
     /// A node became the Raft leader.
     Leads { node: NodeId, term: u64 },
     /// A worker owns the client's session or connection.
@@ -132,6 +134,9 @@ impl fmt::Display for Event {
             Self::Membership(step) => write!(f, "membership: {step}"),
             Self::Joins { node } => write!(f, "membership: {node} is added"),
             Self::Leaves { node } => write!(f, "membership: {node} is removed"),
+            Self::DiskHangs { node, until } => {
+                write!(f, "fault: the disk of {node} hangs until {until:.1?}")
+            }
             Self::Leads { node, term } => write!(f, "{node} leads term {term}"),
             Self::Holds { node, worker, client, claim } => {
                 write!(f, "{node}/{worker} holds {client} by {}.{}", claim.term, claim.seq)

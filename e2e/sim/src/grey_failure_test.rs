@@ -9,6 +9,7 @@ use openraft::AsyncRuntime;
 use crate::client::{Numbers, Script};
 use crate::cluster::Cluster;
 use crate::environment::sleep;
+use crate::node::crash;
 use crate::raft_test::three_voters;
 use crate::random::Random;
 use crate::runtime::SimRuntime;
@@ -61,6 +62,7 @@ fn two_brokers_that_can_dial_each_other_serve_with_any_combination_of_one_way_li
                 serving += usize::from(is_ready);
             }
             assert_eq!(serving, 2, "{blocked:?}");
+            assert!(cluster.nodes().iter().all(|node| node.hub.is_alive()), "{blocked:?}");
             cluster.network.heal();
         }
     });
@@ -92,6 +94,26 @@ fn a_broker_with_a_hung_disk_is_fenced_and_named_and_gets_no_entries_until_it_re
             hung.disk.volume().is_hung = false;
             assert_eq!(liveness::serving(&cluster).await, None);
             assert!(!hung.life.is_over() && !hung.raft.health_report().disk_hung);
+        }
+    });
+}
+
+#[test]
+fn brokers_stay_ready_while_their_quorum_depends_on_a_hung_disk() {
+    SimRuntime::with_seed(1).block_on(async {
+        let ((cluster, _), numbers) = (three_voters().await, Numbers::default());
+        policy::establish(&cluster).await;
+        let [leader, follower, stopped] = leader_first(&cluster).await;
+        crash(&cluster, stopped, true, "the test ends it", Duration::ZERO);
+        for hung in [follower, leader] {
+            cluster.disk(hung).volume().is_hung = true;
+            assert!(!serves(&cluster, leader, 0, &numbers).await);
+            sleep(2 * RECOVERY).await;
+            assert!(cluster.node(hung).unwrap().raft.health_report().disk_hung);
+            assert!(cluster.nodes().iter().all(|node| node.is_ready()), "place {hung}");
+            cluster.disk(hung).volume().is_hung = false;
+            sleep(RECOVERY).await;
+            assert!(serves(&cluster, leader, 0, &numbers).await);
         }
     });
 }

@@ -58,9 +58,11 @@ impl<E: Environment> RaftGroup<E> {
                 continue;
             };
             let mut to = successors(&self.links, &status);
+            let voters = status.members.iter().filter(|it| it.is_voter).count();
             let reason = if stays_unreachable {
                 "most voters cannot connect to this broker"
-            } else if self.stores.writer.is_hung() {
+            } else if self.stores.writer.is_hung() && to.len() > voters / 2 {
+                // It cannot store a vote, so the others must be a majority.
                 "the disk is hung"
             } else if *pressure.borrow() {
                 to.retain(|node| self.peer_disks.report_for(*node).headroom.is_some());

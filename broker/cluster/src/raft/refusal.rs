@@ -8,6 +8,8 @@ pub(super) enum Refusal {
     /// It may have lost entries, and does not vote.
     Abstains,
     NotLeader,
+    /// Its log waits for the disk.
+    Stalled,
 }
 
 impl Refusal {
@@ -16,12 +18,15 @@ impl Refusal {
         match self {
             Self::Abstains => "this broker does not vote until it has caught up",
             Self::NotLeader => "this broker does not lead the cluster",
+            Self::Stalled => "the follower's disk is full or hung",
         }
     }
 
     /// Decodes the response to a request.
     pub(super) fn of<T>(response: &Result<T, LinkError>) -> Option<Self> {
         let Err(LinkError::Refused { reason, .. }) = response else { return None };
-        [Self::Abstains, Self::NotLeader].into_iter().find(|it| it.encode() == reason)
+        [Self::Abstains, Self::NotLeader, Self::Stalled]
+            .into_iter()
+            .find(|it| it.encode() == reason)
     }
 }

@@ -33,6 +33,7 @@ use crate::storage::{SegmentRef, SnapshotContent};
 pub(super) mod kind {
     use crate::frame::FrameKind;
 
+    /// With an empty body, it asks whether the follower would accept entries.
     pub(in crate::raft) const APPEND: u8 = FrameKind::CONSENSUS_FIRST;
     pub(in crate::raft) const VOTE: u8 = APPEND + 1;
     pub(in crate::raft) const PRE_VOTE: u8 = APPEND + 2;
@@ -127,7 +128,7 @@ pub(super) struct Network<E: Environment> {
     machine: StateMachine<E>,
     metrics: Metrics<E>,
     target: NodeId,
-    /// Whether the last entries got no response. No more are sent until an empty request gets one.
+    /// Whether the last entries were not accepted. No more are sent until a probe succeeds.
     is_probing: bool,
 }
 
@@ -180,6 +181,18 @@ impl<E: Environment> Network<E> {
             }
         }
         Ok(VoteResponse::new(request.vote, None, true))
+    }
+
+    /// Fails unless the target would accept entries. Older brokers reject the probe as malformed.
+    async fn probe(&self) -> Result<(), RPCError<TypeConfig<E>>> {
+        let response =
+            self.try_call(kind::APPEND, &[], APPEND_TIMEOUT, RPCTypes::AppendEntries).await?;
+        match response {
+            Err(LinkError::Refused { .. }) if Refusal::of(&response) != Some(Refusal::Stalled) => {
+                Ok(())
+            }
+            response => response.map(drop).map_err(unreachable_error),
+        }
     }
 
     /// Whether the target has acknowledged the entry that a request builds on.
@@ -316,9 +329,7 @@ impl<E: Environment> RaftNetworkV2<TypeConfig<E>> for Network<E> {
     ) -> Result<AppendResult<TypeConfig<E>>, RPCError<TypeConfig<E>>> {
         truncate_to_frame(&mut request.entries);
         if !request.entries.is_empty() && std::mem::replace(&mut self.is_probing, true) {
-            let probe = AppendEntriesRequest::<TypeConfig<E>> { entries: Vec::new(), ..request };
-            let body = encode(&probe).map_err(unreachable_error)?;
-            self.call(kind::APPEND, &body, APPEND_TIMEOUT, RPCTypes::AppendEntries).await?;
+            self.probe().await?;
         }
         let (body, timeout) = match request.entries.is_empty() {
             false => (encode(&request), APPEND_TIMEOUT),

@@ -102,9 +102,12 @@ impl<E: Environment> PeerHandler for RaftService<E> {
                 });
             }
             // These wait for the disk, so their retries would pile up in memory.
-            kind::APPEND | kind::VOTE | kind::TRANSFER if group.stores.writer.is_stalled() => {
-                replier.fail("the follower's disk is full or hung");
+            kind::APPEND | kind::VOTE | kind::TRANSFER
+                if group.stores.writer.is_stalled() && !is_needed_heartbeat(group, kind, &body) =>
+            {
+                replier.fail(Refusal::Stalled.encode());
             }
+            kind::APPEND if body.is_empty() => replier.reply(&[]),
             _ => {
                 if kind == kind::APPEND {
                     group.status.record_contact(from);
@@ -125,6 +128,18 @@ impl<E: Environment> PeerHandler for RaftService<E> {
             self.incoming.drop_from(*node);
         }
     }
+}
+
+/// A follower with a hung disk still answers its leader's heartbeats, unless the others commit without
+/// it. Otherwise a stall of most disks would also stop the messages that need no log entry.
+fn is_needed_heartbeat<E: Environment>(group: &RaftGroup<E>, kind: u8, body: &Bytes) -> bool {
+    let is_heartbeat = |it: AppendEntriesRequest<TypeConfig<E>>| {
+        it.entries.is_empty() && Some(it.vote) == group.stores.log.vote()
+    };
+    kind == kind::APPEND
+        && group.stores.writer.is_hung()
+        && !group.is_replica_stale()
+        && decode("AppendEntries", body).is_ok_and(is_heartbeat)
 }
 
 fn reply(replier: Replier, response: io::Result<Bytes>) {

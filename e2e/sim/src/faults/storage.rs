@@ -10,6 +10,7 @@ use crate::cluster::Cluster;
 use crate::counters::Count;
 use crate::disk::{Disk, Failure, Image, LARGE_BYTES, SIZES};
 use crate::environment::{elapsed, sleep, spawn};
+use crate::event::Event;
 use crate::node::{Host, crash};
 use crate::random::Random;
 use crate::{liveness, membership};
@@ -166,7 +167,9 @@ pub(super) fn slow_disk(cluster: &Cluster, random: &mut Random, place: usize) {
 pub(super) fn hang_disk(cluster: &Cluster, random: &mut Random, place: usize) {
     let (disk, pause) = (cluster.disk(place), random.millis(2000, 12_000));
     disk.volume().is_hung = true;
-    note(cluster, Count::DiskHung, format!("the disk of place {place} hangs for {pause:.1?}"));
+    cluster.history.count(Count::DiskHung);
+    let node = cluster.place(place, |host| host.id);
+    cluster.history.note(Event::DiskHangs { node, until: elapsed() + pause });
     spawn(async move {
         sleep(pause).await;
         disk.volume().is_hung = false;

@@ -38,6 +38,8 @@ pub(super) struct LastValue {
     members: BTreeMap<NodeId, Option<Duration>>,
     /// The leader, unless it has ended, and when it was elected.
     leader: Option<(NodeId, Duration)>,
+    /// When the hung disk of a node recovers.
+    hung_until: BTreeMap<NodeId, Duration>,
     /// The latest acknowledged value of each topic, and when it was acknowledged.
     values: BTreeMap<Arc<str>, (u64, Duration)>,
 }
@@ -50,6 +52,7 @@ impl LastValue {
             watchers: BTreeMap::new(),
             members: BTreeMap::new(),
             leader: None,
+            hung_until: BTreeMap::new(),
             values: BTreeMap::new(),
         }
     }
@@ -65,10 +68,11 @@ impl LastValue {
     fn look(&self, watcher: &Watcher, topic: &Arc<str>) -> Result<(), String> {
         let Some((seq, acknowledged)) = self.values.get(topic) else { return Ok(()) };
         let due = watcher.since.max(*acknowledged) + WAY;
-        // A lookup reads the committed values, so it cannot start without a leader.
-        let awaits_leader = !watcher.last.contains_key(topic)
-            && self.leader.is_none_or(|it| elapsed() < it.1 + WAY);
-        if elapsed() < due || awaits_leader || !self.is_up_to_date(watcher) {
+        // A lookup reads the committed values, so it needs a leader and its broker's disk.
+        let awaits_replica = !watcher.last.contains_key(topic)
+            && (self.leader.is_none_or(|it| elapsed() < it.1 + WAY)
+                || self.hung_until.get(&watcher.node).is_some_and(|at| elapsed() < *at + WAY));
+        if elapsed() < due || awaits_replica || !self.is_up_to_date(watcher) {
             return Ok(());
         }
         self.tally.count(Count::LastValueChecked);
@@ -96,6 +100,7 @@ impl Invariant for LastValue {
             Event::Joins { node } => drop(self.members.insert(*node, Some(elapsed()))),
             Event::Leads { node, .. } => self.leader = Some((*node, elapsed())),
             Event::Ended { node, .. } => drop(self.leader.take_if(|it| it.0 == *node)),
+            Event::DiskHangs { node, until } => drop(self.hung_until.insert(*node, *until)),
             Event::Leaves { node } => drop(self.members.insert(*node, None)),
             Event::Watches { client, node } => {
                 let watcher = Watcher { node: *node, since: elapsed(), last: BTreeMap::new() };

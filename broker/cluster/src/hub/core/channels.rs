@@ -175,8 +175,8 @@ impl<E: Environment> HubState<E> {
             && self.channels.iter().all(|(node, it)| it.is_given_up() || nodes.contains(node))
     }
 
-    /// Whether a link is down although the leader still hears its peer. That peer keeps committing
-    /// messages, and their live copies arrive once the link is back.
+    /// Whether a link is down, with neither side fenced yet, although the leader still hears its peer.
+    /// That peer keeps committing messages, and their live copies arrive once the link is back.
     pub(in crate::hub) fn has_interrupted_link(&self) -> bool {
         let now = self.clock.now();
         let is_heard = |node| {
@@ -184,7 +184,10 @@ impl<E: Environment> HubState<E> {
                 && self.verdict(now).is_some_and(|it| !it.silent.contains(&node))
         };
         self.member_channels().any(|(node, it)| {
-            it.is_silent(now) && !it.is_given_up() && it.is_peer_serving() && is_heard(node)
+            it.is_silent(now)
+                && it.down_millis(now) < FENCE_MILLIS
+                && it.is_peer_serving()
+                && is_heard(node)
         })
     }
 
