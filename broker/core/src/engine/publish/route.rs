@@ -156,31 +156,12 @@ impl Engine {
             self.proposals().plan_storage(now, (session, is_own_topic), &mut outgoing, &mut route);
         let taken = &*route;
         self.outputs().tap(move |tap| tap.trace_accepted(now, session, publish, taken));
-        // The same stall may have kept a peer's new filters from this engine.
-        let remote = route.remote_above_qos0;
-        if is_replica_stale {
-            route.remote_above_qos0 |= self.router.peers;
-        }
-        let has_subscribers = self.routing().send_along_route(
-            now,
-            &mut outgoing,
-            published.publisher,
-            Scope::All,
-            &route,
-        );
-        route.remote_above_qos0 = remote;
+        let has_subscribers =
+            self.fan_out(now, &mut outgoing, published, &mut route, is_replica_stale);
         let position = self.durable.backlog.position();
         let Proposed { proposal, is_full } = self.store_publish(now, &mut outgoing, published);
-        let mut awaits_barrier = false;
-        if let Some(mut held) = outgoing.held.take() {
-            // A retained message is routed at its commit, which suffices for this broker's subscribers.
-            awaits_barrier = published.is_awaited
-                && self.router.peers & if publish.retain { remote } else { u64::MAX } != 0;
-            if publish.retain && self.durable.backlog.position() == position {
-                held.number = Mark::Unstored.set_in(held.number);
-            }
-            self.order.held.push(now, held, self.durable.backlog.position());
-        }
+        let awaits_barrier =
+            self.hold_until_commit(now, &mut outgoing, &route, position) && published.is_awaited;
         self.router.put_route(route);
         let reason_code = match has_subscribers || is_replica_stale {
             _ if is_full => ReasonCode::QuotaExceeded,
@@ -189,6 +170,47 @@ impl Engine {
             false => ReasonCode::NoMatchingSubscribers,
         };
         Outcome { reason_code, proposal: proposal.filter(|_| published.is_awaited), awaits_barrier }
+    }
+
+    /// Sends a client's message to in-memory sessions and other engines. Returns whether it has subscribers.
+    #[inline(always)]
+    fn fan_out(
+        &mut self,
+        now: Millis,
+        outgoing: &mut Outgoing<'_>,
+        published: Published,
+        route: &mut Route,
+        is_replica_stale: bool,
+    ) -> bool {
+        // The same stall may have kept a peer's new filters from this engine.
+        let remote = route.remote_above_qos0;
+        if is_replica_stale {
+            route.remote_above_qos0 |= self.router.peers;
+        }
+        let has_subscribers =
+            self.routing().send_along_route(now, outgoing, published.publisher, Scope::All, route);
+        route.remote_above_qos0 = remote;
+        has_subscribers
+    }
+
+    /// Holds a message that was marked for it. `position` is the backlog's before the message's proposal.
+    /// Returns whether its acknowledgement must wait until other brokers have received it.
+    #[inline(always)]
+    fn hold_until_commit(
+        &mut self,
+        now: Millis,
+        outgoing: &mut Outgoing<'_>,
+        route: &Route,
+        position: u64,
+    ) -> bool {
+        let Some(mut held) = outgoing.held.take() else { return false };
+        let is_retained = outgoing.publish.retain;
+        if is_retained && self.durable.backlog.position() == position {
+            held.number = Mark::Unstored.set_in(held.number);
+        }
+        self.order.held.push(now, held, self.durable.backlog.position());
+        // A retained message is routed at its commit, which suffices for this broker's subscribers.
+        self.router.peers & if is_retained { route.remote_above_qos0 } else { u64::MAX } != 0
     }
 
     /// Proposes a client's message for durable sessions, feeds and the retained store.
