@@ -9,7 +9,7 @@
 //! From level 9, QoS 3 in the flags means that the QoS byte and the [`Author`] follow the packet.
 //!
 //! Shared subscription messages use separate batches: a node passes each to one worker, and all
-//! other messages to every worker.
+//! other messages to every worker that may have a subscriber.
 
 use thiserror::Error;
 

@@ -6,7 +6,7 @@ use broker_core::forward_batch_format::{
     NUMBERS_LEVEL, is_shared_batch, push_record, push_record_at, read_batch, read_records,
     without_numbers,
 };
-use broker_core::interest::Destination;
+use broker_core::interest::{Destination, FilterTable};
 use broker_core::types::{Millis, NodeId, QoS};
 use bytes::Bytes;
 
@@ -16,6 +16,9 @@ use super::super::wire;
 use super::HubState;
 use crate::Environment;
 use crate::inter_thread::ToWorker;
+
+/// The largest batch that the `cluster` thread matches. A larger one is worth a wake-up of each worker.
+const MATCHED_MESSAGES_MAX: usize = 64;
 
 impl<E: Environment> HubState<E> {
     /// Forwards a batch to a peer, and keeps it until it is acknowledged. QoS 0 is dropped if the peer
@@ -100,7 +103,7 @@ impl<E: Environment> HubState<E> {
         }
     }
 
-    /// Sends a peer's batch to every worker with subscriptions. The workers match it in parallel.
+    /// Sends a peer's batch to the workers that may have a subscriber.
     pub(super) fn deliver(&mut self, from: NodeId, batch: Bytes) {
         HubCounters::add(&self.counters.received_batches, 1);
         HubCounters::add(&self.counters.received_bytes, batch.len());
@@ -109,10 +112,12 @@ impl<E: Environment> HubState<E> {
             return self
                 .deliver_shared(self.interest.destination(from).filter(|_| exchanges), &batch);
         }
-        for worker in 0..self.outboxes.len() {
-            if !self.interest.has_filters(WorkerIndex(worker as u8)) {
-                continue;
-            }
+        let workers = 0..self.outboxes.len();
+        let subscribed =
+            workers.clone().filter(|it| self.interest.has_filters(WorkerIndex(*it as u8)));
+        let subscribed = subscribed.fold(0, |set, worker| set | 1 << worker);
+        let matching = matching_workers(self.interest.table(), subscribed, &batch);
+        for worker in workers.filter(|it| matching >> it & 1 != 0) {
             self.deliver_to(worker, None, batch.clone());
         }
     }
@@ -156,7 +161,48 @@ impl<E: Environment> HubState<E> {
     }
 }
 
+/// Narrows a bit set of workers to those with a filter that matches a message of the batch. With two
+/// workers, that would save less than it costs.
+fn matching_workers(table: &FilterTable, workers: u64, batch: &[u8]) -> u64 {
+    if workers.count_ones() <= 2 {
+        return workers;
+    }
+    let mut matching = 0;
+    for (count, message) in read_batch(batch).enumerate() {
+        match message {
+            Ok(message) if count < MATCHED_MESSAGES_MAX && matching != workers => {
+                matching |= table.interested_in(0, message.publish.topic).all & workers;
+            }
+            _ => return workers,
+        }
+    }
+    matching
+}
+
 /// Whether a batch contains a QoS 1 or 2 message.
 fn needs_acknowledgement(batch: &[u8]) -> bool {
     read_batch(batch).map_while(Result::ok).any(|message| message.publish.qos != QoS::AtMostOnce)
+}
+
+#[cfg(test)]
+mod tests {
+    use broker_core::interest::RemoteInterest;
+
+    use super::super::super::core_test::{batch, batch_for};
+    use super::*;
+
+    #[test]
+    fn a_small_batch_goes_only_to_the_workers_whose_filters_match() {
+        let table = FilterTable::new(4, 0);
+        for (worker, filter) in (0..).zip(["b", "a", "c/#", "+"]) {
+            table.apply(&[RemoteInterest::AddedQoS0(
+                Destination::new(worker).unwrap(),
+                filter.into(),
+            )]);
+        }
+        assert_eq!(matching_workers(&table, 0b1111, &batch(QoS::AtLeastOnce)), 0b1010);
+        let large = batch_for(QoS::AtMostOnce, [None; MATCHED_MESSAGES_MAX + 1]);
+        assert_eq!(matching_workers(&table, 0b1111, &large), 0b1111);
+        assert_eq!(matching_workers(&table, 0b1111, b"malformed"), 0b1111);
+    }
 }

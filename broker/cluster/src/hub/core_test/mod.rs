@@ -185,7 +185,7 @@ impl Pair {
     }
 }
 
-fn batch(qos: QoS) -> Vec<u8> {
+pub(super) fn batch(qos: QoS) -> Vec<u8> {
     batch_for(qos, [None])
 }
 
@@ -195,7 +195,7 @@ fn shared_batch<const N: usize>(positions: [u32; N]) -> Vec<u8> {
     batch_for(QoS::AtLeastOnce, positions.map(shared))
 }
 
-fn batch_for<const N: usize>(qos: QoS, receivers: [Option<Shared<'_>>; N]) -> Vec<u8> {
+pub(super) fn batch_for<const N: usize>(qos: QoS, receivers: [Option<Shared<'_>>; N]) -> Vec<u8> {
     let publish = Publish {
         dup: false,
         qos,
