@@ -254,7 +254,7 @@ fn disk(volume_bytes: u64) -> [Alert; 2] {
     ]
 }
 
-fn hosts() -> [Alert; 5] {
+fn hosts() -> [Alert; 6] {
     let repairs = |state: &str| {
         format!(r#"max by (pod) (mqtt_broker_storage_repairs{{$brokers,state="{state}"}}) > 0"#)
     };
@@ -293,6 +293,15 @@ fn hosts() -> [Alert; 5] {
             expression: "max by (pod) (mqtt_broker_clock_skewed{$brokers}) == 1".into(),
             pending_seconds: 5 * MINUTE,
             summary: "A broker's clock differs from the cluster time.",
+        },
+        Alert {
+            name: "MqttClusterThreadBusy",
+            severity: WARNING,
+            expression:
+                "max by (pod) (rate(mqtt_broker_cluster_turn_seconds_sum{$brokers}[5m])) > 0.8"
+                    .into(),
+            pending_seconds: 10 * MINUTE,
+            summary: "The thread that replicates and forwards messages is over 80% busy.",
         },
     ]
 }
