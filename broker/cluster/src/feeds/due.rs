@@ -84,7 +84,9 @@ impl<E: Environment> Feeds<E> {
         loop {
             self.wait_until_leader().await;
             let (end, mut after, mut blocked) = (*visited.borrow_and_update(), 0, Blocked::new());
-            while self.store.unvalidated_numbers().is_some_and(|(first, _)| first <= end) {
+            let oldest = || self.store.unvalidated_numbers().map(|(first, _)| first);
+            let before = oldest();
+            while oldest().is_some_and(|first| first <= end) {
                 let due = VecDeque::from_iter(
                     self.pending(after, None).into_iter().take_while(|it| it.number <= end),
                 );
@@ -94,8 +96,11 @@ impl<E: Environment> Feeds<E> {
                     break;
                 }
             }
-            if after == 0 {
+            // The messages that waited behind a poison one must not inherit its backoff.
+            if after == 0 || oldest() != before {
                 retry = Retry::default();
+            }
+            if after == 0 {
                 let _ = visited.changed().await;
             }
             retry.record_failure(self.raft.now());
