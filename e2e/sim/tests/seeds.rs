@@ -130,3 +130,15 @@ fn a_superseded_will_is_not_delivered_late() {
         assert_eq!(run(seed).violation.map(|it| it.to_string()), None);
     }
 }
+
+/// A retained message fails to commit long after its publisher has sent newer values to another broker.
+#[test]
+fn an_abandoned_retained_value_does_not_replace_newer_ones() {
+    assert_eq!(run(2793).violation, None);
+}
+
+/// One client leaves several poison wills in a row.
+#[test]
+fn poison_wills_do_not_hold_up_a_client_for_long() {
+    assert_eq!(run(3504).violation, None);
+}

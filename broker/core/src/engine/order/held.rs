@@ -15,6 +15,8 @@ use crate::types::Millis;
 
 /// Maximum bytes of held messages without RETAIN. The log's backlog limits the others.
 const BYTES_MAX: usize = 512 * 1024;
+/// A result that takes this long is a timeout, not a refusal.
+const ABANDONED_MILLIS: u64 = 1_000;
 /// The accounting overhead of a held message.
 const ENTRY_BYTES: usize = 128;
 
@@ -25,6 +27,8 @@ pub(in crate::engine) struct HeldMessage {
     /// The chosen members of shared subscriptions.
     pub(in crate::engine) members: Vec<HeldMember>,
     pub(in crate::engine) number: u64,
+    /// When its publisher began to wait for the acknowledgement, if it does.
+    pub(in crate::engine) awaited_since: Option<Millis>,
     /// The hash of the publisher's client ID.
     client: u64,
     /// The slot and serial number of its session.
@@ -36,6 +40,13 @@ impl HeldMessage {
     pub(in crate::engine) fn publisher(&self, sessions: &Sessions) -> Option<SessionSlot> {
         let (slot, serial) = self.session?;
         sessions.get(slot).filter(|it| it.serial == serial).map(|_| slot)
+    }
+
+    /// Whether its publisher has given up on the acknowledgement. It resends the message elsewhere, and
+    /// may have published newer values since.
+    pub(in crate::engine) fn is_abandoned(&self, now: Millis, sessions: &Sessions) -> bool {
+        self.awaited_since.is_some_and(|at| now.since(at) >= ABANDONED_MILLIS)
+            && self.publisher(sessions).is_none()
     }
 
     fn charged_bytes(&self) -> usize {
@@ -90,8 +101,14 @@ impl HeldMessages {
         {
             let session = publisher.session().and_then(|it| Some((it, sessions.get(it)?.serial)));
             let (members, number) = (Vec::new(), outgoing.number);
-            outgoing.held =
-                Some(Box::new(HeldMessage { message, members, number, client, session }));
+            outgoing.held = Some(Box::new(HeldMessage {
+                message,
+                members,
+                number,
+                awaited_since: None,
+                client,
+                session,
+            }));
         }
     }
 

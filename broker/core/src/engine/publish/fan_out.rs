@@ -86,6 +86,9 @@ impl Routing<'_> {
     pub(in crate::engine) fn route_held(&mut self, now: Millis, position: u64, is_stored: bool) {
         while let Some(held) = self.order.held.pop(position) {
             let Some(publish) = held.message.to_publish_at(now) else { continue };
+            if publish.retain && !is_stored && held.is_abandoned(now, self.sessions) {
+                continue;
+            }
             let mut route = self.router.take_route(publish.topic, self.sessions);
             let mut outgoing =
                 Outgoing::from_stored(&publish, &held.message).with_number(held.number);

@@ -161,7 +161,7 @@ impl Engine {
         let position = self.durable.backlog.position();
         let Proposed { proposal, is_full } = self.store_publish(now, &mut outgoing, published);
         let awaits_barrier =
-            self.hold_until_commit(now, &mut outgoing, &route, position) && published.is_awaited;
+            self.hold_until_commit(now, &mut outgoing, published, &route, position);
         self.router.put_route(route);
         let reason_code = match has_subscribers || is_replica_stale {
             _ if is_full => ReasonCode::QuotaExceeded,
@@ -200,6 +200,7 @@ impl Engine {
         &mut self,
         now: Millis,
         outgoing: &mut Outgoing<'_>,
+        published: Published,
         route: &Route,
         position: u64,
     ) -> bool {
@@ -208,9 +209,11 @@ impl Engine {
         if is_retained && self.durable.backlog.position() == position {
             held.number = Mark::Unstored.set_in(held.number);
         }
+        held.awaited_since = published.is_awaited.then_some(now);
         self.order.held.push(now, held, self.durable.backlog.position());
         // A retained message is routed at its commit, which suffices for this broker's subscribers.
-        self.router.peers & if is_retained { route.remote_above_qos0 } else { u64::MAX } != 0
+        published.is_awaited
+            && self.router.peers & if is_retained { route.remote_above_qos0 } else { u64::MAX } != 0
     }
 
     /// Proposes a client's message for durable sessions, feeds and the retained store.
