@@ -80,10 +80,9 @@ impl<E: Environment> PeerHandler for RaftService<E> {
             kind::APPLIED_BY => group.read_leases.handle_applied_by_request(&body, replier),
             kind::CHECKSUM => reply(replier, group.machine.checksums.handle_checksum_request()),
             kind::REVERTED => group.guard.abstain(),
-            kind::SEGMENT | kind::SNAPSHOT if group.stores.writer.is_hung() => spawn::<E>(async {
-                E::Runtime::sleep(SNAPSHOT_RETRY_DELAY).await;
-                replier.fail("the follower's disk is hung");
-            }),
+            kind::SEGMENT | kind::SNAPSHOT if group.stores.writer.is_hung() => {
+                spawn::<E>(reject_snapshot_part(Arc::clone(group), replier));
+            }
             kind::SEGMENT => {
                 let segments = Arc::clone(group.messages());
                 let receive = move || receive_segment(&segments, &body);
@@ -128,6 +127,17 @@ impl<E: Environment> PeerHandler for RaftService<E> {
             self.incoming.drop_from(*node);
         }
     }
+}
+
+/// Rejects a snapshot part as soon as the hung disk has recovered, or after a delay.
+async fn reject_snapshot_part<E: Environment>(group: Arc<RaftGroup<E>>, replier: Replier) {
+    let recovered = async {
+        while group.stores.writer.is_hung() {
+            E::Runtime::sleep(SNAPSHOT_RETRY_DELAY / 50).await;
+        }
+    };
+    let _ = E::Runtime::timeout(SNAPSHOT_RETRY_DELAY, recovered).await;
+    replier.fail("the follower's disk is hung");
 }
 
 /// A follower with a hung disk still answers its leader's heartbeats, unless the others commit without
