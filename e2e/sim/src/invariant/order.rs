@@ -63,6 +63,9 @@ impl Order {
                     self.perhaps_refused.insert(message.clone());
                 }
             }
+            Event::Connected { client, session_present: false, .. } => {
+                self.subscribed.retain(|(subscriber, _)| subscriber != client);
+            }
             Event::Subscribed { client, prefix } => {
                 self.subscribed.insert((client.clone(), prefix));
                 let open = self.open.values().flat_map(BTreeMap::keys);
