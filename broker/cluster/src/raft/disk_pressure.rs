@@ -92,7 +92,7 @@ impl PeerDisks {
             } else if E::Runtime::timeout(REPORT_INTERVAL, pressure.changed()).await.is_err() {
                 interval = REPORT_INTERVAL;
             }
-            let is_hung = watchdog.check(writer.oldest_pending(), interval);
+            let is_hung = watchdog.check(writer.pending_progress(), interval);
             match (writer.set_hung(is_hung), is_hung) {
                 (false, true) => tracing::error!("the disk completes no writes: check the volume"),
                 (true, false) => tracing::info!("the disk completes writes again"),

@@ -32,16 +32,16 @@ const HUNG_AFTER: Duration = Duration::from_secs(5);
 /// Detects a hung disk.
 #[derive(Debug, Default)]
 pub(super) struct WriteWatchdog {
-    oldest_pending: Option<u64>,
+    progress: Option<u64>,
     waited: Duration,
 }
 
 impl WriteWatchdog {
     /// Whether the disk is hung. It adds up the intervals, so a frozen process is not mistaken for one.
-    pub(super) fn check(&mut self, oldest_pending: Option<u64>, interval: Duration) -> bool {
-        let is_stuck = oldest_pending.is_some() && oldest_pending == self.oldest_pending;
+    pub(super) fn check(&mut self, progress: Option<u64>, interval: Duration) -> bool {
+        let is_stuck = progress.is_some() && progress == self.progress;
         self.waited = if is_stuck { self.waited + interval } else { Duration::ZERO };
-        self.oldest_pending = oldest_pending;
+        self.progress = progress;
         self.waited >= HUNG_AFTER
     }
 }
@@ -146,7 +146,7 @@ mod tests {
     }
 
     #[test]
-    fn a_disk_is_hung_only_while_the_same_write_stays_pending() {
+    fn a_disk_is_hung_only_while_a_pending_write_makes_no_progress() {
         let (mut watchdog, interval) = (WriteWatchdog::default(), HUNG_AFTER / 2);
         let pending = [None, None, None, Some(1), Some(1), Some(2), Some(2), Some(2), Some(3)];
         let found = pending.map(|it| watchdog.check(it, interval));

@@ -39,6 +39,11 @@ pub trait FileSystem: Debug + Send + Sync {
     /// The free space of the volume that holds `path`.
     fn free_bytes(&self, path: &Path) -> io::Result<u64>;
 
+    /// The number of syncs that have returned, or 0 if they are not counted.
+    fn completed_syncs(&self) -> u64 {
+        0
+    }
+
     /// The sizes of files and caches.
     fn sizes(&self) -> Sizes;
 

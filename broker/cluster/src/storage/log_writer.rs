@@ -64,7 +64,7 @@ struct Append {
 
 struct Shared {
     queue: Mutex<Queue>,
-    cached_bytes_max: usize,
+    directory: DiskPath,
     space_available: Notify,
     stats: LogWriterStats,
     space: FreeSpace,
@@ -117,7 +117,7 @@ impl LogWriter {
     fn start(file: SegmentFile, directory: &DiskPath) -> io::Result<Self> {
         let shared = Arc::new(Shared {
             queue: Mutex::default(),
-            cached_bytes_max: directory.file_system().sizes().log_cache_bytes,
+            directory: directory.clone(),
             space_available: Notify::new(),
             stats: LogWriterStats::default(),
             space: FreeSpace::default(),
@@ -194,7 +194,7 @@ impl LogWriter {
     /// Size of a group's entry cache. Older entries are read on demand.
     #[must_use]
     pub fn cached_bytes_max(&self) -> usize {
-        self.shared.cached_bytes_max
+        self.shared.directory.file_system().sizes().log_cache_bytes
     }
 
     /// Reads the payloads of durable entries from the start of `range`; fewer if some are purged.
@@ -230,15 +230,17 @@ impl LogWriter {
         self.shared.space.is_stalled.load(Ordering::Relaxed) || self.is_hung()
     }
 
-    /// The number of the oldest append that is not durable yet, unless it waits for disk space.
-    pub(crate) fn oldest_pending(&self) -> Option<u64> {
-        let Shared { queued, completed, space, .. } = &*self.shared;
+    /// While an append waits for the disk, but not for space: a number that grows with each completed
+    /// write. All syncs count, because one append may need several.
+    pub(crate) fn pending_progress(&self) -> Option<u64> {
+        let Shared { queued, completed, space, directory, .. } = &*self.shared;
         let completed = completed.load(Ordering::Relaxed);
         let is_pending = completed < queued.load(Ordering::Relaxed);
-        (is_pending && !space.is_stalled.load(Ordering::Relaxed)).then_some(completed)
+        (is_pending && !space.is_stalled.load(Ordering::Relaxed))
+            .then(|| completed + directory.file_system().completed_syncs())
     }
 
-    /// Whether an append has been [pending](Self::oldest_pending) for too long.
+    /// Whether the disk has made no [progress](Self::pending_progress) for too long.
     pub(crate) fn is_hung(&self) -> bool {
         self.shared.is_hung.load(Ordering::Relaxed)
     }

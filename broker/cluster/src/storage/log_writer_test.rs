@@ -88,6 +88,21 @@ fn a_record_counts_as_durable_when_the_disk_has_synced_it_and_not_before() {
 }
 
 #[test]
+fn any_completed_sync_counts_as_progress_while_an_append_is_pending() {
+    let (writer, was_asked, answers) = writer();
+    assert_eq!(writer.pending_progress(), None);
+    let pending = append(&writer, 1);
+    was_asked.recv_timeout(DEADLINE).unwrap();
+    let before = writer.pending_progress().unwrap();
+    let directory = tempfile::tempdir().unwrap();
+    DiskPath::from(directory.path()).join("segment").sync_parent().unwrap();
+    assert!(writer.pending_progress().unwrap() > before);
+    answers.send(Ok(())).unwrap();
+    pending.recv_timeout(DEADLINE).unwrap().unwrap();
+    assert_eq!(writer.pending_progress(), None);
+}
+
+#[test]
 fn nothing_becomes_durable_after_a_single_disk_failure() {
     let (writer, was_asked, answers) = writer();
     let first = append(&writer, 1);

@@ -2,8 +2,8 @@
 
 use std::os::unix::fs::{DirBuilderExt, FileExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
-use std::sync::atomic::AtomicBool;
-use std::sync::atomic::Ordering::SeqCst;
+use std::sync::atomic::Ordering::{Relaxed, SeqCst};
+use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::{Arc, LazyLock, Mutex};
 use std::thread::{self, JoinHandle, Thread};
 use std::time::{Duration, Instant};
@@ -19,6 +19,8 @@ use crate::runtime_traits::{Environment, Process};
 
 /// Bytes of a removed file that are freed at a time.
 const FREE_BYTES: u64 = 8 << 20;
+
+static COMPLETED_SYNCS: AtomicU64 = AtomicU64::new(0);
 
 #[derive(Debug)]
 pub(super) struct OsFileSystem;
@@ -67,6 +69,10 @@ impl FileSystem for OsFileSystem {
     fn free_bytes(&self, path: &Path) -> io::Result<u64> {
         let found = rustix::fs::statvfs(path)?;
         Ok(found.f_bavail.saturating_mul(found.f_frsize))
+    }
+
+    fn completed_syncs(&self) -> u64 {
+        COMPLETED_SYNCS.load(Relaxed)
     }
 
     fn sizes(&self) -> Sizes {
@@ -120,11 +126,11 @@ impl File for OsFile {
     }
 
     fn sync_data(&self) -> io::Result<()> {
-        self.0.sync_data()
+        self.0.sync_data().inspect(|()| _ = COMPLETED_SYNCS.fetch_add(1, Relaxed))
     }
 
     fn sync_all(&self) -> io::Result<()> {
-        self.0.sync_all()
+        self.0.sync_all().inspect(|()| _ = COMPLETED_SYNCS.fetch_add(1, Relaxed))
     }
 
     fn allocate(&self, bytes: u64) -> io::Result<()> {
