@@ -118,28 +118,55 @@ fn brokers_stay_ready_while_their_quorum_depends_on_a_hung_disk() {
     });
 }
 
+/// Connects a publisher and a subscriber to the two followers, whose link then fails for a while.
+async fn clients_across_an_outage(outage: Duration) -> (Script, Script) {
+    let ((cluster, _), numbers) = (three_voters().await, Numbers::default());
+    policy::establish(&cluster).await;
+    let ([_, here, there], random) = (leader_first(&cluster).await, &mut Random::new(1, "clients"));
+    let publisher = Script::connect(&cluster, here, "publisher", false, random, &numbers).await;
+    let subscriber = Script::connect(&cluster, there, "subscriber", false, random, &numbers).await;
+    let (here, there) = (node_id(&cluster, here), node_id(&cluster, there));
+    cluster.network.block(here, there);
+    cluster.network.reset(here, there);
+    SimRuntime::spawn(async move {
+        sleep(outage).await;
+        cluster.network.heal();
+        sleep(2 * RECOVERY).await;
+    });
+    sleep(Duration::from_secs(1)).await;
+    (publisher.unwrap(), subscriber.unwrap())
+}
+
+/// Outages that end at different points of the brokers' reconnect backoff, before a side is fenced.
+fn outages() -> impl Iterator<Item = Duration> {
+    (1_200..5_500).step_by(400).map(Duration::from_millis)
+}
+
 #[test]
 fn a_subscription_made_during_a_link_outage_gets_each_retained_value_once_and_in_order() {
-    SimRuntime::with_seed(1).block_on(async {
-        let ((cluster, _), numbers) = (three_voters().await, Numbers::default());
-        policy::establish(&cluster).await;
-        let ([_, here, there], random) =
-            (leader_first(&cluster).await, &mut Random::new(1, "clients"));
-        let publisher = Script::connect(&cluster, here, "publisher", false, random, &numbers).await;
-        let subscriber =
-            Script::connect(&cluster, there, "subscriber", false, random, &numbers).await;
-        let (mut publisher, mut subscriber) = (publisher.unwrap(), subscriber.unwrap());
-        let (here, there) = (node_id(&cluster, here), node_id(&cluster, there));
-        cluster.network.block(here, there);
-        cluster.network.reset(here, there);
-        sleep(Duration::from_secs(1)).await;
-        for seq in 1..=3 {
-            publisher.store("state/door", seq, 0, true).await.unwrap();
-        }
-        subscriber.subscribe("state/");
-        sleep(Duration::from_secs(3)).await;
-        cluster.network.heal();
-        let values = subscriber.collect(9).await;
-        assert!(values.is_sorted_by(|a, b| a < b) && values.ends_with(&[3]), "{values:?}");
-    });
+    for outage in outages() {
+        SimRuntime::with_seed(1).block_on(async {
+            let (mut publisher, mut subscriber) = clients_across_an_outage(outage).await;
+            for seq in 1..=3 {
+                publisher.store("state/door", seq, 0, true).await.unwrap();
+            }
+            subscriber.subscribe("state/");
+            let values = subscriber.collect(9).await;
+            let is_ordered = values.is_sorted_by(|a, b| a < b) && values.ends_with(&[3]);
+            assert!(is_ordered, "{values:?} with an outage of {outage:?}");
+        });
+    }
+}
+
+#[test]
+fn a_shared_subscription_made_during_a_link_outage_gets_every_message_after_its_suback() {
+    for outage in outages() {
+        SimRuntime::with_seed(1).block_on(async {
+            let (mut publisher, mut subscriber) = clients_across_an_outage(outage).await;
+            subscriber.subscribe("$share/workers/jobs/");
+            subscriber.subscribed().await;
+            publisher.store("jobs/new", 1, 0, false).await.unwrap();
+            assert_eq!(subscriber.collect(2).await, [1], "{outage:?}");
+        });
+    }
 }

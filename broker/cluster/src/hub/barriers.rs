@@ -43,10 +43,12 @@ async fn wait_barrier<E: Environment>(
 ) -> bool {
     let is_resending = || core.upgrade().is_some_and(|core| lock(&core).is_resending());
     let is_interrupted = || core.upgrade().is_some_and(|core| lock(&core).has_interrupted_link());
-    while let Some(nodes) = raft.wait_barrier(kind).await {
+    loop {
+        let was_interrupted = kind == BarrierKind::Retained && is_interrupted();
+        let Some(nodes) = raft.wait_barrier(kind).await else { break };
         let is_complete =
             core.upgrade().is_some_and(|core| lock(&core).includes_all_senders(&nodes));
-        if is_complete || !is_interrupted() {
+        if is_complete || !(was_interrupted || is_interrupted()) {
             return is_complete;
         }
         // A lookup would send values whose predecessors have yet to arrive.

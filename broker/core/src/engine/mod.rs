@@ -83,6 +83,7 @@ mod shared_subscriptions;
 mod split_borrows;
 mod streams;
 mod subscribe;
+mod subscribe_response;
 mod subscription_limit;
 mod sys;
 mod take_over;

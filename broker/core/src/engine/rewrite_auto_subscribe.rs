@@ -6,7 +6,7 @@ use broker_policy::Policy;
 use broker_policy::realm::login_name;
 
 use super::listener_restrictions::ListenerRules as _;
-use super::subscribe::Added;
+use super::subscribe_response::Added;
 use super::{Engine, EngineConfig, InterestSeq, ListenerMqtt};
 use crate::codec::packet::{SubscribeFilter, SubscriptionOptions};
 use crate::session::{SessionSlot, Subscription, SubscriptionState};

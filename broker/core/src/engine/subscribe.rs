@@ -10,11 +10,12 @@ use broker_policy::Action;
 use super::events::Event;
 use super::hooks::{filter_after_hook, subscriptions_after_hooks};
 use super::listener_restrictions::ListenerRules as _;
+use super::subscribe_response::{Added, SubscribeResponse};
 use super::{Claim, Engine, InterestSeq};
 
 use crate::codec::packet::{
-    Packet, ReasonCodes, RetainHandling, SubAck, Subscribe, SubscribeFilter, SubscribeFilters,
-    SubscriptionOptions, UnsubAck, Unsubscribe,
+    Packet, ReasonCodes, SubAck, Subscribe, SubscribeFilter, SubscribeFilters, SubscriptionOptions,
+    UnsubAck, Unsubscribe,
 };
 use crate::codec::{ReasonCode, UserProperties};
 use crate::connection::slot_of;
@@ -22,7 +23,7 @@ use crate::engine::receive::Handled;
 use crate::engine::split_borrows::{Deliveries, Outputs, Registry};
 use crate::hooks::{HookEvent, HookResult};
 use crate::router::Subscriber;
-use crate::session::{RetainedCursor, SessionSlot, Sessions, Subscription};
+use crate::session::{SessionSlot, Sessions, Subscription};
 use crate::topic::{TopicFilter, is_shared};
 use crate::types::{ConnectionId, Millis, PacketId, QoS, SubscriptionId};
 
@@ -70,21 +71,6 @@ impl InterestWaiters {
     }
 }
 
-/// A pending SUBACK, and the retained lookups that follow it.
-#[derive(Debug)]
-pub(super) struct SubscribeResponse {
-    pub(super) packet_id: PacketId,
-    pub(super) reason_codes: Vec<ReasonCode>,
-    pub(super) cursors: Vec<RetainedCursor>,
-}
-
-/// A newly added subscription.
-pub(super) struct Added {
-    pub(super) subscription: Subscription,
-    pub(super) is_new: bool,
-    pub(super) seq: InterestSeq,
-}
-
 impl Engine {
     pub(super) fn handle_subscribe(
         &mut self,
@@ -120,42 +106,30 @@ impl Engine {
             self.propose_subscribe(now, id, session, subscribe, (&hook_results, &served));
             return Ok(());
         }
-        let mut reason_codes = Vec::new();
-        let mut cursors = Vec::new();
-        let mut seq = InterestSeq::default();
+        let mut response = SubscribeResponse::new(subscribe.packet_id);
         for (position, filter) in subscriptions_after_hooks(subscribe, &hook_results).enumerate() {
             if let Some(reason_code) = served.get(&position) {
-                reason_codes.push(*reason_code);
+                response.reason_codes.push(*reason_code);
                 continue;
             }
             if position >= self.config.sessions.subscription_limit() {
                 // Filters beyond the session's limit are rejected unchecked.
                 self.counters.limits.subscriptions += 1;
-                reason_codes.push(ReasonCode::QuotaExceeded);
+                response.reason_codes.push(ReasonCode::QuotaExceeded);
                 continue;
             }
             match filter
                 .and_then(|it| self.subscribe_one(now, session, &it, subscribe.subscription_id))
             {
-                Ok(added) => {
-                    reason_codes.push(ReasonCode::granted(added.subscription.options.qos));
-                    seq = seq.max(added.seq);
-                    cursors.extend(added.retained_cursor());
-                }
+                Ok(added) => response.grant(added, 0),
                 Err(reason_code) => {
                     self.counters.limits.count_subscription(reason_code);
-                    reason_codes.push(reason_code);
+                    response.reason_codes.push(reason_code);
                 }
             }
         }
-        self.sessions.number_cursors(session, &mut cursors);
-        let packet_id = subscribe.packet_id;
-        let response = Box::new(SubscribeResponse { packet_id, reason_codes, cursors });
-        if seq > self.router.confirmed_seq() {
-            self.waiting.defer_until_confirmed(seq, Waiting::SubAck { connection: id, response });
-        } else {
-            self.start_lookups(now, id, *response);
-        }
+        self.sessions.number_cursors(session, &mut response.cursors);
+        self.start_lookups(now, id, response);
         Ok(())
     }
 
@@ -222,7 +196,7 @@ impl Engine {
             return;
         };
         let session = connection.session;
-        let SubscribeResponse { packet_id, reason_codes, cursors } = response;
+        let SubscribeResponse { packet_id, reason_codes, cursors, .. } = response;
         let packet = SubAck {
             packet_id,
             reason_string: None,
@@ -472,25 +446,5 @@ impl Sessions {
         session.is_some_and(|it| {
             it.dormant.contains_key(filter) || it.authorizer.allows(Action::Unsubscribe, filter)
         })
-    }
-}
-
-impl Added {
-    /// A Subscription whose retained messages are to be sent once more.
-    pub(super) const fn for_resend(subscription: Subscription) -> Self {
-        Self { subscription, is_new: true, seq: InterestSeq(0) }
-    }
-
-    /// The start of the retained lookup, if Retain Handling requires one. [MQTT-3.3.1-9]
-    /// [MQTT-3.3.1-10] [MQTT-3.3.1-11]
-    pub(super) fn retained_cursor(self) -> Option<RetainedCursor> {
-        let wants = match self.subscription.options.retain_handling {
-            RetainHandling::SendAtSubscribe => true,
-            RetainHandling::SendAtNewSubscription => self.is_new,
-            RetainHandling::DoNotSend => false,
-        };
-        // Shared subscriptions get no retained messages. Spec: MQTT 5.0 section 4.8.2.
-        (wants && !is_shared(&self.subscription.filter))
-            .then(|| RetainedCursor::new(self.subscription))
     }
 }

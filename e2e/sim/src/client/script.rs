@@ -73,6 +73,12 @@ impl Script {
         self.0.subscribe(&[prefix], QoS::AtLeastOnce);
     }
 
+    /// Waits for the SUBACK.
+    #[cfg(test)]
+    pub(crate) async fn subscribed(&mut self) {
+        while !matches!(self.0.receive().await, None | Some(Incoming::SubAck { .. })) {}
+    }
+
     /// Returns the numbers of the next `count` messages, or of as many as arrive.
     pub(crate) async fn collect(&mut self, count: u64) -> Vec<u64> {
         let mut found = Vec::new();

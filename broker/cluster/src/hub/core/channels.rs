@@ -184,7 +184,8 @@ impl<E: Environment> HubState<E> {
                 && self.verdict(now).is_some_and(|it| !it.silent.contains(&node))
         };
         self.member_channels().any(|(node, it)| {
-            it.is_silent(now)
+            // One direction may be back before the other.
+            (it.is_silent(now) || it.reach(now) == PeerReach::Stale)
                 && it.down_millis(now) < FENCE_MILLIS
                 && it.is_peer_serving()
                 && is_heard(node)

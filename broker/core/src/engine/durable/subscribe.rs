@@ -3,8 +3,8 @@
 
 use std::sync::Arc;
 
-use super::super::subscribe::{SubscribeResponse, Waiting};
-use super::super::{Engine, InterestSeq};
+use super::super::Engine;
+use super::super::subscribe_response::SubscribeResponse;
 use super::outcomes::ProposalResult;
 use super::{CommitLevel, Completion};
 use crate::codec::ReasonCode;
@@ -14,9 +14,7 @@ use crate::engine::hooks::{filter_after_hook, subscriptions_after_hooks};
 use crate::engine::split_borrows::Proposals;
 use crate::engine::streams::StreamResults;
 use crate::hooks::HookResult;
-use crate::session::{
-    DurableView, RetainedCursor, SessionSlot, Sessions, Subscription, SubscriptionState,
-};
+use crate::session::{DurableView, SessionSlot, Sessions, Subscription, SubscriptionState};
 use crate::state::{Operation, SessionRef};
 use crate::topic::is_shared;
 use crate::types::{ConnectionId, Millis, PacketId};
@@ -108,31 +106,21 @@ impl Engine {
             let count = subscribe.filters.iter().flatten().count();
             *pending_filters = pending_filters.split_off(count.min(pending_filters.len()));
         }
-        let (mut reason_codes, mut cursors) = (Vec::new(), Vec::new());
-        let mut seq = InterestSeq::default();
+        let mut response = SubscribeResponse::new(subscribe.packet_id);
         for filter in subscribe.filters {
             let subscription = match filter {
                 Ok(subscription) => subscription,
                 Err(reason_code) => {
-                    reason_codes.push(reason_code);
+                    response.reason_codes.push(reason_code);
                     continue;
                 }
             };
-            reason_codes.push(ReasonCode::granted(subscription.options.qos));
             self.events().emit_subscription(now, Event::Subscribed, slot, &subscription);
             let number = self.sessions.get_mut(slot).and_then(|it| it.end_change(&subscription));
-            let subscribe = number.unwrap_or(subscribe.number);
             let added = self.registry().add_subscription(slot, subscription);
-            seq = seq.max(added.seq);
-            cursors.extend(added.retained_cursor().map(|it| RetainedCursor { subscribe, ..it }));
+            response.grant(added, number.unwrap_or(subscribe.number));
         }
-        let packet_id = subscribe.packet_id;
-        let response = Box::new(SubscribeResponse { packet_id, reason_codes, cursors });
-        if seq > self.router.confirmed_seq() {
-            self.waiting.defer_until_confirmed(seq, Waiting::SubAck { connection: id, response });
-        } else {
-            self.start_lookups(now, id, *response);
-        }
+        self.start_lookups(now, id, response);
     }
 
     /// Handles the success or failure of a proposal to leave a group.

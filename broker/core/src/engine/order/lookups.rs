@@ -13,7 +13,8 @@ use crate::codec::packet::{Publish, RetainHandling};
 use crate::connection::{Connections, Flow};
 use crate::engine::Engine;
 use crate::engine::split_borrows::Deliveries;
-use crate::engine::subscribe::{Added, SubscribeResponse};
+use crate::engine::subscribe::Waiting;
+use crate::engine::subscribe_response::{Added, SubscribeResponse};
 use crate::retained::{RetainedMessage, payload_digest};
 use crate::router::Target;
 use crate::session::{
@@ -58,14 +59,22 @@ impl Order {
 }
 
 impl Engine {
-    /// Sends SUBACK for filters that have propagated, once their lookups can start.
+    /// Sends SUBACK once its filters have propagated and their lookups can start. A shared subscription
+    /// also waits for the barrier: a peer whose link is interrupted would not choose the new member.
     pub(in crate::engine) fn start_lookups(
         &mut self,
         now: Millis,
         connection: ConnectionId,
         suback: SubscribeResponse,
     ) {
-        if suback.cursors.is_empty() || self.durable.store().is_none() {
+        if suback.seq > self.router.confirmed_seq() {
+            let (seq, response) = (suback.seq, Box::new(suback));
+            return self
+                .waiting
+                .defer_until_confirmed(seq, Waiting::SubAck { connection, response });
+        }
+        let needs_barrier = !suback.cursors.is_empty() || suback.has_shared_filter;
+        if !needs_barrier || self.durable.store().is_none() {
             return self.send_suback(now, connection, suback);
         }
         let last_change = self.retained.journal().map_or(0, RetainedJournal::latest);
