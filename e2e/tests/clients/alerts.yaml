@@ -128,6 +128,7 @@
 - {name: a busy cluster thread, series: ['0 cluster_turn_seconds_sum{} 0+54x20'], minute: 18, fires: [MqttClusterThreadBusy]}
 - {name: a half-idle cluster thread, series: ['0 cluster_turn_seconds_sum{} 0+30x20'], minute: 18, quiet: [MqttClusterThreadBusy]}
 - {name: a hung disk, series: ['0 disk_hung{} 1x5'], minute: 2, fires: [MqttDiskHung]}
+- {name: a brief disk stall, series: ['0 disk_hung{} 1 0x4'], minute: 2, quiet: [MqttDiskHung]}
 - name: a repair completes quickly
   series: ['0 storage_repairs{state="repairing"} 1 0x9', '0 storage_repairs{state="repaired"} 0 1x9', '0 storage_repairs{state="lost"} 0x9', '0 clock_skewed{} 1 0x9']
   minute: 7
