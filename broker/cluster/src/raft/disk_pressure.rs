@@ -48,6 +48,8 @@ const BURST_SHARE: u64 = 8;
 pub(super) struct PeerDisks {
     reports: Mutex<BTreeMap<NodeId, DiskReport>>,
     pressure_changed: Notify,
+    /// Wakes the task that transfers leadership.
+    pub(super) own_pressure_changed: Notify,
     /// See [`RaftGroup::is_replica_stale`].
     is_own_stale: AtomicBool,
 }
@@ -67,6 +69,7 @@ impl PeerDisks {
     }
 
     /// Detects a hung disk and a stale replica. Unlike [`DiskMonitor`], it never waits for the disk.
+    /// It relays changes of disk pressure in a fixed order: a `watch` wakes its receivers in a random one.
     pub(super) async fn watch_own_disk<E: Environment>(
         self: Arc<Self>,
         status: Arc<StatusReader<E>>,
@@ -74,9 +77,14 @@ impl PeerDisks {
     ) {
         let (writer, mut pressure) = (&stores.writer, stores.writer.watch_disk_low());
         let (mut watchdog, mut staleness) = (WriteWatchdog::default(), Staleness::default());
+        let mut was_low = false;
         loop {
-            let mut interval = CHECK_INTERVAL_MIN;
-            if *pressure.borrow_and_update() || writer.is_hung() || self.is_own_stale() {
+            let (is_low, mut interval) = (*pressure.borrow_and_update(), CHECK_INTERVAL_MIN);
+            if std::mem::replace(&mut was_low, is_low) != is_low {
+                self.pressure_changed.notify_one();
+                self.own_pressure_changed.notify_one();
+            }
+            if is_low || writer.is_hung() || self.is_own_stale() {
                 let status = status.get();
                 let peers = status.members.iter().map(|it| self.report_for(it.node).applied);
                 let is_stale = staleness.check(
@@ -153,10 +161,9 @@ impl<E: Environment> DiskMonitor<E> {
     }
 
     pub(super) async fn run(mut self) {
-        let (mut pressure, mut metrics) =
-            (self.stores.writer.watch_disk_low(), self.raft.metrics());
+        let mut metrics = self.raft.metrics();
         loop {
-            let (is_low, status) = (*pressure.borrow_and_update(), self.status.get());
+            let (is_low, status) = (self.stores.is_disk_low(), self.status.get());
             let own = self.report(is_low, &status);
             let disks = self.voter_disks(own, &status);
             self.limit_new_data(own.headroom, disks.quorum_headroom(), status.members.len());
@@ -172,7 +179,6 @@ impl<E: Environment> DiskMonitor<E> {
             };
             tokio::select! {
                 biased;
-                _ = pressure.changed() => {}
                 () = self.peers.pressure_changed.notified() => {}
                 () = activity => {}
                 () = E::Runtime::sleep(REPORT_INTERVAL) => {}

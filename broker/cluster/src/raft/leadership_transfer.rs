@@ -44,10 +44,10 @@ impl<E: Environment> RaftGroup<E> {
 
     /// Transfers leadership, once per term, if this node's disk or links would stall the cluster.
     pub(super) async fn step_down_when_impaired(self) {
-        let mut pressure = self.stores.writer.watch_disk_low();
         let (mut was_unreachable, mut transferred_term) = (false, None);
         loop {
-            let _ = E::Runtime::timeout(CHECK_INTERVAL, pressure.changed()).await;
+            let pressure_changed = self.peer_disks.own_pressure_changed.notified();
+            let _ = E::Runtime::timeout(CHECK_INTERVAL, pressure_changed).await;
             let status = self.raft.is_leader().then(|| self.status());
             let is_unreachable =
                 status.as_ref().is_some_and(|it| !has_quorum_links(&self.links, it));
@@ -64,7 +64,7 @@ impl<E: Environment> RaftGroup<E> {
             } else if self.stores.writer.is_hung() && to.len() > voters / 2 {
                 // It cannot store a vote, so the others must be a majority.
                 "the disk is hung"
-            } else if *pressure.borrow() {
+            } else if self.stores.is_disk_low() {
                 to.retain(|node| self.peer_disks.report_for(*node).headroom.is_some());
                 "the disk is nearly full"
             } else {
