@@ -10,7 +10,7 @@ use super::super::{DropReason, Engine};
 use super::{Outcome, expiry};
 use crate::codec::ReasonCode;
 use crate::codec::packet::Publish;
-use crate::engine::split_borrows::{Feeds, Proposals};
+use crate::engine::split_borrows::{Feeds, Proposals, Sequencing};
 use crate::engine::trace::{Source, TracedDrop};
 use crate::forward_batch_format::{Mark, visit_batch};
 use crate::interest::Destination;
@@ -161,7 +161,7 @@ impl Engine {
         let position = self.durable.backlog.position();
         let Proposed { proposal, is_full } = self.store_publish(now, &mut outgoing, published);
         let awaits_barrier =
-            self.hold_until_commit(now, &mut outgoing, published, &route, position);
+            self.sequencing().hold_until_commit(now, &mut outgoing, published, &route, position);
         self.router.put_route(route);
         let reason_code = match has_subscribers || is_replica_stale {
             _ if is_full => ReasonCode::QuotaExceeded,
@@ -191,29 +191,6 @@ impl Engine {
             self.routing().send_along_route(now, outgoing, published.publisher, Scope::All, route);
         route.remote_above_qos0 = remote;
         has_subscribers
-    }
-
-    /// Holds a message that was marked for it. `position` is the backlog's before the message's proposal.
-    /// Returns whether its acknowledgement must wait until other brokers have received it.
-    #[inline(always)]
-    fn hold_until_commit(
-        &mut self,
-        now: Millis,
-        outgoing: &mut Outgoing<'_>,
-        published: Published,
-        route: &Route,
-        position: u64,
-    ) -> bool {
-        let Some(mut held) = outgoing.held.take() else { return false };
-        let is_retained = outgoing.publish.retain;
-        if is_retained && self.durable.backlog.position() == position {
-            held.number = Mark::Unstored.set_in(held.number);
-        }
-        held.awaited_since = published.is_awaited.then_some(now);
-        self.order.held.push(now, held, self.durable.backlog.position());
-        // A retained message is routed at its commit, which suffices for this broker's subscribers.
-        published.is_awaited
-            && self.router.peers & if is_retained { route.remote_above_qos0 } else { u64::MAX } != 0
     }
 
     /// Proposes a client's message for durable sessions, feeds and the retained store.
@@ -331,6 +308,31 @@ impl Engine {
                 self.router.put_route(route);
             }
         }
+    }
+}
+
+impl Sequencing<'_> {
+    /// Holds a message that was marked for it. `position` is the backlog's before the message's proposal.
+    /// Returns whether its acknowledgement must wait until other brokers have received it.
+    #[inline(always)]
+    fn hold_until_commit(
+        &mut self,
+        now: Millis,
+        outgoing: &mut Outgoing<'_>,
+        published: Published,
+        route: &Route,
+        position: u64,
+    ) -> bool {
+        let Some(mut held) = outgoing.held.take() else { return false };
+        let is_retained = outgoing.publish.retain;
+        if is_retained && self.durable.backlog.position() == position {
+            held.number = Mark::Unstored.set_in(held.number);
+        }
+        held.awaited_since = published.is_awaited.then_some(now);
+        self.order.held.push(now, held, self.durable.backlog.position());
+        // A retained message is routed at its commit, which suffices for this broker's subscribers.
+        published.is_awaited
+            && self.router.peers & if is_retained { route.remote_above_qos0 } else { u64::MAX } != 0
     }
 }
 
