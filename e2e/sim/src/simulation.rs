@@ -125,8 +125,9 @@ async fn play(seed: u64, network: Network, history: &History) {
             Err(missing) => return history.violate(format!("liveness, for schemas: {missing}")),
         }
     }
+    let mut sensors = None;
     if features.wills {
-        presence::start(&cluster, Random::new(seed, "presence"), &numbers).await;
+        sensors = Some(presence::start(&cluster, Random::new(seed, "presence"), &numbers).await);
     }
     let observers = features
         .devices
@@ -135,8 +136,8 @@ async fn play(seed: u64, network: Network, history: &History) {
     faults::harm(&cluster, &mut random, elapsed() + HARM).await;
     sleep(AFTER).await;
     cluster.end();
-    if features.wills
-        && let Some(missing) = presence::rest(&cluster).await
+    if let Some(sensors) = sensors
+        && let Some(missing) = presence::rest(&cluster, sensors).await
     {
         history.violate(format!("liveness: {missing}"));
     }

@@ -27,8 +27,11 @@ const PREFIX: &str = "presence/";
 /// How long the cluster may take for a SUBACK, and for the last wills.
 const PATIENCE: Duration = Duration::from_secs(30);
 
+/// The tasks of the devices.
+type Devices = Vec<<SimRuntime as AsyncRuntime>::JoinHandle<()>>;
+
 /// Starts the subscribers, and then the devices.
-pub(crate) async fn start(cluster: &Cluster, mut random: Random, numbers: &Numbers) {
+pub(crate) async fn start(cluster: &Cluster, mut random: Random, numbers: &Numbers) -> Devices {
     let mut next = || Random::new(random.number(), "presence");
     for (name, expiry_seconds) in [("registrar", Some(FOREVER_SECONDS)), ("bystander", None)] {
         let (identity, is_in) = (Identity { client: name.into(), expiry_seconds }, Arc::default());
@@ -37,13 +40,14 @@ pub(crate) async fn start(cluster: &Cluster, mut random: Random, numbers: &Numbe
             cluster.history.violate(format!("liveness: {name} has no SUBACK"));
         }
     }
-    for number in 0..4 {
-        spawn(come_and_go(cluster.clone(), number, next(), numbers.clone()));
-    }
+    let device = |number| come_and_go(cluster.clone(), number, next(), numbers.clone());
+    (0..4).map(device).map(SimRuntime::spawn).collect()
 }
 
-/// Waits until the replicated state has no wills. On timeout, describes those that remain.
-pub(crate) async fn rest(cluster: &Cluster) -> Option<String> {
+/// Waits until the devices have left, and the replicated state has no wills. On timeout, describes
+/// those that remain.
+pub(crate) async fn rest(cluster: &Cluster, devices: Devices) -> Option<String> {
+    let _ = SimRuntime::timeout(PATIENCE, futures::future::join_all(devices)).await;
     let has_wills = |node: &Arc<Node>| node.raft.state().wills().totals() != (0, 0);
     let left = || cluster.nodes().iter().any(has_wills).then(|| "a will is still kept".to_owned());
     let left = within(PATIENCE, left).await;
