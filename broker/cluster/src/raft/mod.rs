@@ -27,6 +27,7 @@ mod message_repair;
 mod open_storage;
 mod payload_purge;
 mod policy_barrier;
+mod proposal_results;
 mod proposal_stats;
 mod proposals;
 mod proposer;
