@@ -66,6 +66,8 @@ pub(super) struct LiveIsDelivered {
     tally: Tally,
     connections: BTreeMap<Client, Connection>,
     listeners: BTreeMap<String, Listener>,
+    /// The groups that have lost a member, possibly before another member's SUBACK.
+    broken_groups: BTreeSet<String>,
     /// The time and connection of each publish, excluding retransmitted messages.
     sent: BTreeMap<MessageId, (Duration, Connection)>,
     checked_at: Duration,
@@ -83,6 +85,7 @@ impl LiveIsDelivered {
             tally,
             connections: BTreeMap::new(),
             listeners: BTreeMap::new(),
+            broken_groups: BTreeSet::new(),
             sent: BTreeMap::new(),
             checked_at: Duration::ZERO,
         }
@@ -164,6 +167,7 @@ impl Invariant for LiveIsDelivered {
             Event::Lost { client } => {
                 self.connections.remove(client);
                 self.listeners.remove(listener_name(client));
+                self.broken_groups.extend(client.split_once('.').map(|it| it.0.to_owned()));
             }
             Event::Ended { node, .. } => {
                 self.sent.retain(|_, (_, publisher)| publisher.0 != *node);
@@ -171,7 +175,9 @@ impl Invariant for LiveIsDelivered {
                     listener.due.retain(|_, due| due.publisher.0 != *node);
                 }
             }
-            Event::Listens { client, node, prefix } => {
+            Event::Listens { client, node, prefix }
+                if !self.broken_groups.contains(listener_name(client)) =>
+            {
                 let listener = self.listeners.entry(listener_name(client).to_owned()).or_default();
                 (listener.prefix, listener.since) = (prefix, elapsed());
                 listener.nodes.push(*node);
