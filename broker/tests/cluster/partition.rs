@@ -124,7 +124,12 @@ fn a_broker_configured_to_serve_without_a_quorum_accepts_only_clients_that_need_
         other.process.signal("CONT");
     }
     alone.process.log("this broker has rejoined the cluster");
-    eventually("it serves with the cluster", || enter(alone, "durable", false).0 == 0);
+    // The resumed brokers may hold an election, which can outlast a CONNECT.
+    eventually("it serves with the cluster", || {
+        let mut durable = Client::plain(alone.process.listener("plain"));
+        durable.send(&connect("durable", Some("pump"), b"secret", false));
+        durable.receive().is_some_and(|connack| connack.body[1] == 0)
+    });
     // The cluster learns of these clients, so a newer connection elsewhere takes over.
     eventually("the other broker lets clients in", || enter(&brokers[1], "device", true).0 == 0);
     assert_eq!(publisher.expect(DISCONNECT).body[0], 0x8E);

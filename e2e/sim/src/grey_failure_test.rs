@@ -170,3 +170,55 @@ fn a_shared_subscription_made_during_a_link_outage_gets_every_message_after_its_
         });
     }
 }
+
+#[test]
+fn messages_for_a_group_member_on_a_broker_that_has_lost_power_reach_the_other_member() {
+    const MESSAGES: u64 = 20;
+    SimRuntime::with_seed(1).block_on(async {
+        let ((cluster, _), numbers) = (three_voters().await, Numbers::default());
+        policy::establish(&cluster).await;
+        let (places, random) = (leader_first(&cluster).await, &mut Random::new(1, "clients"));
+        let mut clients = Vec::new();
+        for (place, name) in places.into_iter().zip(["survivor", "publisher", "victim"]) {
+            let mut client =
+                Script::connect(&cluster, place, name, false, random, &numbers).await.unwrap();
+            if name != "publisher" {
+                client.subscribe("$share/workers/jobs/");
+                client.subscribed().await;
+            }
+            clients.push(client);
+        }
+        crash(&cluster, places[2], false, "the test ends it", 10 * RECOVERY);
+        for seq in 1..=MESSAGES {
+            clients[1].store("jobs/new", seq, 0, false).await.unwrap();
+            sleep(Duration::from_millis(250)).await;
+        }
+        sleep(RECOVERY).await;
+        let mut received = clients[0].collect(MESSAGES).await;
+        received.sort_unstable();
+        assert_eq!(received, Vec::from_iter(1..=MESSAGES));
+    });
+}
+
+#[test]
+fn a_leader_that_reconnects_to_its_followers_before_they_reconnect_to_it_keeps_leading() {
+    SimRuntime::with_seed(1).block_on(async {
+        let (cluster, _) = three_voters().await;
+        policy::establish(&cluster).await;
+        let places = leader_first(&cluster).await;
+        let links = LINKS.map(|link| <[_; 2]>::from(link).map(|it| node_id(&cluster, places[it])));
+        links.iter().for_each(|[from, to]| cluster.network.block_dial(*from, *to));
+        let leader = cluster.node(places[0]).unwrap();
+        let term = leader.raft.status().term;
+        sleep(RECOVERY).await;
+        cluster.network.repair(&[links[0].into(), links[2].into()]);
+        let half_backoff = broker_cluster::LinkTiming::default().backoff_max / 2;
+        sleep(half_backoff).await;
+        cluster.network.repair(&[links[4].into(), links[5].into()]);
+        sleep(half_backoff).await;
+        cluster.network.heal();
+        sleep(RECOVERY).await;
+        let status = leader.raft.status();
+        assert_eq!((status.role, status.term), (RaftRole::Leader, term));
+    });
+}

@@ -21,6 +21,12 @@ const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 /// How often a leader checks its disk and its links.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
+/// The checks in a row that must find one-way links. One could fall between a reset and its reconnect.
+const ONE_WAY_CHECKS: u32 = 2;
+
+/// The same after an outage in both directions, when the followers may be in their longest backoff.
+const ONE_WAY_CHECKS_AFTER_OUTAGE: u32 = 6;
+
 impl<E: Environment> RaftGroup<E> {
     /// Transfers leadership to `to`, or to the most up-to-date voter. The status shows the result.
     ///
@@ -44,22 +50,22 @@ impl<E: Environment> RaftGroup<E> {
 
     /// Transfers leadership, once per term, if this node's disk or links would stall the cluster.
     pub(super) async fn step_down_when_impaired(self) {
-        let (mut was_unreachable, mut transferred_term) = (false, None);
+        let (mut checks_left, mut transferred_term) = (ONE_WAY_CHECKS, None);
         loop {
             let pressure_changed = self.peer_disks.own_pressure_changed.notified();
             let _ = E::Runtime::timeout(CHECK_INTERVAL, pressure_changed).await;
             let status = self.raft.is_leader().then(|| self.status());
-            let is_unreachable =
-                status.as_ref().is_some_and(|it| !has_quorum_links(&self.links, it));
-            // One check could fall between a link's reset and its reconnect.
-            let stays_unreachable =
-                std::mem::replace(&mut was_unreachable, is_unreachable) && is_unreachable;
+            checks_left = match status.as_ref().filter(|it| !has_quorum_links(&self.links, it)) {
+                None => ONE_WAY_CHECKS,
+                Some(it) if successors(&self.links, it).is_empty() => ONE_WAY_CHECKS_AFTER_OUTAGE,
+                Some(_) => checks_left.saturating_sub(1),
+            };
             let Some(status) = status.filter(|it| transferred_term != Some(it.term)) else {
                 continue;
             };
             let mut to = successors(&self.links, &status);
             let voters = status.members.iter().filter(|it| it.is_voter).count();
-            let reason = if stays_unreachable {
+            let reason = if checks_left == 0 {
                 "most voters cannot connect to this broker"
             } else if self.stores.writer.is_hung() && to.len() > voters / 2 {
                 // It cannot store a vote, so the others must be a majority.
