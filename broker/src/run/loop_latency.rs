@@ -2,10 +2,12 @@
 //! packet.
 //!
 //! An iteration ends when the thread parks or a probe task runs. On a busy thread the probe waits
-//! for a timer, like a heartbeat. On an idle thread it only yields a few times after each wake-up,
-//! so it never wakes the thread.
+//! for a timer, like a heartbeat. On an idle thread it only runs a few times after each wake-up,
+//! so it neither wakes the thread nor causes a system call.
 
+use std::future::poll_fn;
 use std::sync::{Arc, Mutex};
+use std::task::Poll;
 use std::time::{Duration, Instant};
 
 use broker_process::latency::LoopLatency;
@@ -16,8 +18,10 @@ use tokio::sync::Notify;
 
 /// The probe's timer, and thus the resolution on a busy thread.
 const TICK: Duration = Duration::from_millis(4);
-/// Probe yields after an idle thread wakes, to detect the start of long work.
-const YIELDS: usize = 4;
+/// How often the probe runs after an idle thread wakes, to detect the start of long work.
+const PASSES: usize = 4;
+/// An iteration of this length may be a slice of long work, so the probe waits for the next one.
+const SLICE_MIN: Duration = Duration::from_micros(400);
 /// Work adds to the load; idle time, divided by this, is subtracted.
 const PAUSE_DIVISOR: u32 = 10;
 /// The load at which the thread counts as busy. Load is capped at twice this.
@@ -32,29 +36,43 @@ pub(super) fn measured_runtime(turns: Arc<LoopLatency>) -> std::io::Result<Runti
     let (parking, waking, probe) = (Arc::clone(&meter), Arc::clone(&meter), Arc::clone(&woken));
     let runtime = Builder::new_current_thread()
         .enable_all()
-        .on_thread_park(move || lock(&parking).end_iteration(Instant::now(), thread_cpu))
+        .on_thread_park(move || _ = lock(&parking).end_iteration(Instant::now(), thread_cpu))
         .on_thread_unpark(move || {
             lock(&waking).end_idle_period(Instant::now());
             probe.notify_one();
         })
         .build()?;
     runtime.spawn(async move {
-        let mut yields = 0;
+        let (mut passes, mut last) = (0, Duration::ZERO);
         loop {
             if lock(&meter).is_busy() {
                 tokio::time::sleep(TICK).await;
-                yields = 0;
-            } else if yields < YIELDS {
+            } else if last >= SLICE_MIN {
                 tokio::task::yield_now().await;
-                yields += 1;
+            } else if passes < PASSES {
+                requeue().await;
+                passes += 1;
             } else {
                 woken.notified().await;
-                yields = 0;
+                passes = 0;
             }
-            lock(&meter).end_iteration(Instant::now(), thread_cpu);
+            last = lock(&meter).end_iteration(Instant::now(), thread_cpu);
         }
     });
     Ok(runtime)
+}
+
+/// Lets the runnable tasks go first. Unlike `yield_now`, it does not make the runtime poll for I/O.
+async fn requeue() {
+    let mut has_waited = false;
+    poll_fn(|context| {
+        if std::mem::replace(&mut has_waited, true) {
+            return Poll::Ready(());
+        }
+        context.waker().wake_by_ref();
+        Poll::Pending
+    })
+    .await;
 }
 
 fn thread_cpu() -> Duration {
@@ -76,7 +94,8 @@ impl Meter {
         Self { latency, since: now, cpu_read: (now, cpu), load: Duration::ZERO }
     }
 
-    fn end_iteration(&mut self, now: Instant, read_cpu: impl FnOnce() -> Duration) {
+    /// Returns the iteration's length.
+    fn end_iteration(&mut self, now: Instant, read_cpu: impl FnOnce() -> Duration) -> Duration {
         let wall = now - std::mem::replace(&mut self.since, now);
         let mut cpu = wall;
         if now - self.cpu_read.0 >= CPU_READ_INTERVAL {
@@ -86,6 +105,7 @@ impl Meter {
         self.load = (self.load + wall).min(2 * LOAD_BUSY);
         self.latency.wall.record(wall);
         self.latency.cpu.record(cpu);
+        wall
     }
 
     fn end_idle_period(&mut self, now: Instant) {
@@ -124,7 +144,7 @@ mod tests {
         let turns = Arc::<LoopLatency>::default();
         measured_runtime(Arc::clone(&turns)).unwrap().block_on(async {
             let deadline = Instant::now() + test_kit::DEADLINE;
-            while turns.wall.snapshot().count < 3 * YIELDS as u64 {
+            while turns.wall.snapshot().count < 3 * PASSES as u64 {
                 assert!(Instant::now() < deadline, "the probe has stopped");
                 let slice = Instant::now();
                 while slice.elapsed() < LOAD_BUSY {}

@@ -218,9 +218,8 @@ impl Worker {
     }
 
     fn propose(&self, proposal: ProposalId, operations: Vec<u8>, reach: CommitLevel) {
-        let (worker, operations, is_fan_in) = (self.id(), operations.into(), pacing::is_fan_in());
-        let message =
-            ToHub::ProposeSessions { worker, proposal, operations, reach, is_fleet: is_fan_in };
+        let (worker, operations, traffic) = (self.id(), operations.into(), pacing::traffic());
+        let message = ToHub::ProposeSessions { worker, proposal, operations, reach, traffic };
         if message.is_urgent() { self.hub.push(message) } else { self.hub.push_quietly(message) }
     }
 

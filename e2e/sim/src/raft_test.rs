@@ -298,11 +298,13 @@ fn an_unawaited_proposal_shares_the_log_entry_of_the_next_one() {
         found(&nodes[0]).await;
         sleep(Duration::from_secs(1)).await;
         let (raft, now) = (&nodes[0].raft, cluster.place(0, |place| place.clock).now());
-        let later = raft.propose_operations(now, Bytes::new(), CommitLevel::Later);
-        sleep(Duration::from_millis(3)).await;
-        let next = raft.propose(&command()).await.unwrap();
-        assert_eq!(later.await.unwrap().log_index, next.log_index);
-        // Without other proposals, it is committed on its own.
-        assert!(raft.propose_operations(now, Bytes::new(), CommitLevel::Later).await.is_ok());
+        for (level, millis) in [(CommitLevel::Later, 3), (CommitLevel::Eventually, 150)] {
+            let later = raft.propose_operations(now, Bytes::new(), level);
+            sleep(Duration::from_millis(millis)).await;
+            let next = raft.propose(&command()).await.unwrap();
+            assert_eq!(later.await.unwrap().log_index, next.log_index);
+            // Without other proposals, it is committed on its own.
+            assert!(raft.propose_operations(now, Bytes::new(), level).await.is_ok());
+        }
     });
 }

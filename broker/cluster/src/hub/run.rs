@@ -212,10 +212,9 @@ impl<E: Environment> HubTask<E> {
                 });
                 None
             }
-            ToHub::ProposeSessions { worker, proposal, operations, reach, is_fleet } => {
-                if is_fleet && reach <= CommitLevel::Committed {
-                    self.raft.intake().mark_fleet_round();
-                }
+            ToHub::ProposeSessions { worker, proposal, operations, reach, mut traffic } => {
+                traffic.has_fleet &= reach <= CommitLevel::Committed;
+                self.raft.intake().record(traffic);
                 let now = self.raft.now();
                 let proposed = self.raft.propose_operations(now, operations, reach);
                 let number = matches!(reach, CommitLevel::Retained | CommitLevel::RetainedHere)

@@ -175,8 +175,8 @@ pub enum ToHub {
         operations: Bytes,
         /// The replication stage to await before responding.
         reach: CommitLevel,
-        /// Whether the worker has many connections that each propose a little.
-        is_fleet: bool,
+        /// How the worker's clients have published recently.
+        traffic: Traffic,
     },
     /// Messages for a peer node, in the format of `broker_core::forward_batch_format`.
     Forward {
@@ -396,6 +396,15 @@ impl Drop for ConnectionSlot {
         }
         self.worker.socket_closed();
     }
+}
+
+/// The kinds of clients that cause proposals, which decide how long rounds are delayed.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Traffic {
+    /// Many connections each propose a little, and do not wait for each other.
+    pub has_fleet: bool,
+    /// A connection proposes so often that it may be waiting for each result.
+    pub has_waiting_client: bool,
 }
 
 impl ToHub {

@@ -24,7 +24,7 @@ pub use lease::Lease;
 pub use memory_gauges::{MemoryCounters, MemoryReading};
 pub use message::{
     AcceptedSocket, ClientSocket, ConnectionSlot, HUB_QUEUE_MESSAGES_MAX, InterestUpdateId,
-    ListenerId, MemorySocket, ToHub, ToWorker, WORKER_QUEUE_MESSAGES_MAX, WORKERS_MAX,
+    ListenerId, MemorySocket, ToHub, ToWorker, Traffic, WORKER_QUEUE_MESSAGES_MAX, WORKERS_MAX,
     WorkerHandle, WorkerId,
 };
 pub use readiness_gate::{ReadinessGate, ReadinessGateHandle, ReadinessGateState};

@@ -8,6 +8,7 @@ use std::time::Duration;
 use broker_core::cluster_state::{
     CLUSTER_SECRET_BYTES, ClusterSecret, Command, RetainedStore, SharedSecret,
 };
+use broker_core::engine::CommitLevel;
 use broker_core::state::{Operation, ReplicatedState};
 use broker_core::types::NodeId;
 use openraft::async_runtime::WatchReceiver;
@@ -192,7 +193,7 @@ pub(super) async fn maintain_sessions<E: Environment>(
             }
             continue;
         }
-        match proposer.propose(now, operations.into(), false).await {
+        match proposer.propose(now, operations.into(), CommitLevel::AppliedHere).await {
             // More is due than one command handles. Continue, so that delayed messages are not
             // late.
             Ok(_) if state.next_due().is_some_and(|at| at <= now) => {

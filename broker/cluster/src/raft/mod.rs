@@ -153,8 +153,7 @@ impl<E: Environment> RaftGroup<E> {
         self.propose_operations(now, operations, CommitLevel::AppliedHere)
     }
 
-    /// Like [`Self::propose_sessions`], but [`CommitLevel::Later`] operations wait briefly to share a log
-    /// entry.
+    /// Like [`Self::propose_sessions`], but a low `level` lets the operations wait to share a log entry.
     ///
     /// # Errors
     /// As [`Self::propose`].
@@ -164,7 +163,7 @@ impl<E: Environment> RaftGroup<E> {
         operations: Bytes,
         level: CommitLevel,
     ) -> impl Future<Output = Result<SessionsProposed, ProposeError>> + Send + use<E> {
-        self.session_proposer.propose(now, operations, level == CommitLevel::Later)
+        self.session_proposer.propose(now, operations, level)
     }
 
     /// The data directory's start counter for this process.

@@ -97,7 +97,9 @@ pub(super) fn reply_with_outcomes<E: Environment>(
 
 #[cfg(test)]
 mod tests {
+    use broker_core::engine::CommitLevel;
     use bytes::Bytes;
+    use openraft::Instant as _;
     use tokio::sync::oneshot;
 
     use super::*;
@@ -110,14 +112,14 @@ mod tests {
             let (responder, mut receiver) = oneshot::channel();
             let deadline = InstantOf::<Process>::now();
             let origin = Origin::Local { responder };
-            let (items, can_wait, was_uncertain) = (Bytes::new(), false, false);
+            let (items, level, was_uncertain) = (Bytes::new(), CommitLevel::Committed, false);
             let mut batch = [PendingProposal::<Process> {
                 number: 0,
                 items,
                 count: 1,
                 origin,
                 deadline,
-                can_wait,
+                level,
                 is_uncertain: was_uncertain,
             }];
             if is_uncertain {

@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use broker_core::cluster_state::{Command, CommandBatch, Outcome};
+use broker_core::engine::CommitLevel;
 use bytes::{Buf, Bytes};
 use openraft::async_runtime::WatchReceiver;
 use openraft::{AsyncRuntime, Instant, ServerState};
@@ -83,8 +84,8 @@ pub(super) struct PendingProposal<E: Environment> {
     pub(super) origin: Origin,
     /// Forwarded proposals need a deadline too, because they block the queue.
     pub(super) deadline: InstantOf<E>,
-    /// Whether it may be delayed briefly to share a log entry.
-    pub(super) can_wait: bool,
+    /// What its requester waits for, which limits how long it is delayed to share a log entry.
+    pub(super) level: CommitLevel,
     /// Whether an attempt with an unknown result may have appended it to the log.
     pub(super) is_uncertain: bool,
 }
@@ -143,17 +144,17 @@ impl<E: Environment> ProposalQueue<E> {
         &self,
         command: &Command,
     ) -> impl Future<Output = ProposeResult> + Send + use<E> {
-        self.propose_when(command, false)
+        self.propose_when(command, CommitLevel::AppliedHere)
     }
 
     /// Like [`Self::propose`], optionally with a delay for batching.
     pub(super) fn propose_when(
         &self,
         command: &Command,
-        can_wait: bool,
+        level: CommitLevel,
     ) -> impl Future<Output = ProposeResult> + Send + use<E> {
         let (stats, started) = (Arc::clone(&self.stats), InstantOf::<E>::now());
-        let queued = self.queue_local(command, can_wait);
+        let queued = self.queue_local(command, level);
         async move {
             let result = match queued {
                 // The proposer ends only when the group shuts down.
@@ -173,7 +174,7 @@ impl<E: Environment> ProposalQueue<E> {
     fn queue_local(
         &self,
         command: &Command,
-        can_wait: bool,
+        level: CommitLevel,
     ) -> Result<oneshot::Receiver<ProposeResult>, ProposeError> {
         let items = command
             .encode()
@@ -192,11 +193,11 @@ impl<E: Environment> ProposalQueue<E> {
             number,
             origin,
             deadline,
-            can_wait,
+            level,
             is_uncertain: false,
         }) {
             Ok(()) => {
-                if !can_wait {
+                if level > CommitLevel::Later {
                     self.progress.urgent.fetch_max(number, Ordering::AcqRel);
                 }
                 Ok(receiver)
@@ -228,7 +229,7 @@ impl<E: Environment> ProposalQueue<E> {
             origin,
             number: 0,
             deadline,
-            can_wait: false,
+            level: CommitLevel::AppliedHere,
             is_uncertain: false,
         }) && let Origin::Forwarded { replier, .. } = proposal.origin
         {

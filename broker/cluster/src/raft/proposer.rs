@@ -22,7 +22,7 @@ use openraft::{AsyncRuntime, Instant, ServerState};
 use tokio::sync::mpsc;
 
 use super::barriers::Progress;
-use super::batching::{BatchDelay, Completed};
+use super::batching::{BatchDelay, Completed, Gathered};
 use super::config::RaftConfig;
 use super::disk_pressure::PeerDisks;
 use super::encoding::decode_form;
@@ -36,6 +36,7 @@ use super::proposals::{
 };
 use super::rpc_client::kind;
 use super::type_config::Raft;
+use crate::inter_thread::Traffic;
 use crate::runtime_traits::{Environment, PeerLinks};
 use crate::storage::{LogWriter, SpillStore};
 
@@ -50,9 +51,6 @@ const ROUND_PROPOSALS_MAX: usize = 4096;
 
 /// The size at which a round begins without further delay.
 const ROUND_BYTES_TARGET: usize = 32 << 10;
-
-/// Maximum batching delay for non-urgent proposals, such as subscriber acknowledgements.
-const LINGER_MAX: Duration = Duration::from_millis(10);
 
 /// Maximum delay per round while spilling to disk lags. It slows publishers, whose in-flight
 /// windows are bounded, while acknowledgements, which free space, still get through.
@@ -92,8 +90,7 @@ struct Round<E: Environment> {
     proposals: Vec<PendingProposal<E>>,
     bytes: usize,
     bytes_max: usize,
-    /// The proposals that followers have forwarded.
-    followers: usize,
+    gathered: Gathered,
 }
 
 /// The log index and the outcome of each command of a round.
@@ -134,13 +131,13 @@ impl<E: Environment> Proposer<E> {
 
     /// Runs until every queue handle is dropped.
     pub(super) async fn run(mut self, state: Arc<ReplicatedState>) {
-        while let Some(Round { proposals, bytes, followers, .. }) = self.collect_round(&state).await
+        while let Some(Round { proposals, bytes, gathered, .. }) = self.collect_round(&state).await
         {
-            let has_fleet = self.progress.intake.close();
+            let traffic = self.progress.intake.close();
             wait_for_spill::<E>(&self.messages).await;
             let last =
                 proposals.iter().fold(self.progress.settled.get(), |last, it| last.max(it.number));
-            self.commit_round(proposals, followers, has_fleet).await;
+            self.commit_round(proposals, gathered.followers, traffic).await;
             self.progress.settled.set(last);
             self.queued_bytes.fetch_sub(bytes, Ordering::Relaxed);
             if bytes >= RESERVE_BYTES_PER_MILLI && state.allowance().is_in_reserve() {
@@ -159,23 +156,23 @@ impl<E: Environment> Proposer<E> {
     async fn collect_round(&mut self, state: &ReplicatedState) -> Option<Round<E>> {
         let bytes_max =
             if state.allowance().is_in_reserve() { ROUND_BYTES_IN_RESERVE } else { ROUND_BYTES };
-        let mut round = Round { proposals: Vec::new(), bytes: 0, bytes_max, followers: 0 };
+        let mut round =
+            Round { proposals: Vec::new(), bytes: 0, bytes_max, gathered: Gathered::NOTHING };
         if let Some(proposal) = self.next.take() {
             self.add(&mut round, proposal);
         }
-        let (ended, delay) = std::mem::take(&mut self.delay).unzip();
-        let until = |round: &Round<E>| Some(ended? + delay?.with_followers(round.followers));
+        let last = self.delay.take();
+        let until = |round: &Round<E>| {
+            last.map(|(ended, delay)| ended + delay.for_round(round.gathered, ended.elapsed()))
+        };
         self.gather(&mut round, until).await;
         self.progress.intake.open().await;
         if round.proposals.is_empty() {
             let first = self.receiver.recv().await?;
             self.add(&mut round, first);
         }
-        let linger_until = InstantOf::<E>::now() + LINGER_MAX;
-        self.gather(&mut round, |it| {
-            it.proposals.iter().all(|it| it.can_wait).then_some(linger_until)
-        })
-        .await;
+        let began = InstantOf::<E>::now();
+        self.gather(&mut round, |it| until(it).max(Some(began + it.gathered.linger()))).await;
         Some(round)
     }
 
@@ -211,7 +208,9 @@ impl<E: Environment> Proposer<E> {
             return;
         }
         round.bytes = bytes;
-        round.followers += usize::from(matches!(proposal.origin, Origin::Forwarded { .. }));
+        round.gathered.followers +=
+            usize::from(matches!(proposal.origin, Origin::Forwarded { .. }));
+        round.gathered.level = round.gathered.level.max(proposal.level);
         round.proposals.push(proposal);
     }
 
@@ -220,7 +219,7 @@ impl<E: Environment> Proposer<E> {
         &mut self,
         mut batch: Vec<PendingProposal<E>>,
         followers: usize,
-        has_fleet: bool,
+        traffic: Traffic,
     ) {
         loop {
             self.fail_timed_out(&mut batch);
@@ -256,7 +255,7 @@ impl<E: Environment> Proposer<E> {
                     let round = Completed {
                         outcomes: outcomes_of,
                         duration,
-                        has_fleet,
+                        traffic,
                         is_forwarded,
                         followers,
                     };

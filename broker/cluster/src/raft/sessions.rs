@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 
 use broker_core::cluster_state::{Command, Outcome};
+use broker_core::engine::CommitLevel;
 use broker_core::state::{
     BatchOrigin, Drops, LiveMessage, OperationOutcome, Ready, ReplicatedState, SessionBatch,
     SessionLimits,
@@ -108,15 +109,15 @@ impl<E: Environment> SessionProposer<E> {
         &self,
         now: Millis,
         operations: Bytes,
-        can_wait: bool,
+        level: CommitLevel,
     ) -> impl Future<Output = Result<SessionsProposed, ProposeError>> + Send + use<E> {
         if self.time.is_known() {
-            return Either::Left(self.enqueue(now, operations, can_wait));
+            return Either::Left(self.enqueue(now, operations, level));
         }
         let this = self.clone();
         let deferred = async move {
             this.time.wait_known_or_time_out().await?;
-            this.enqueue(this.time.now(), operations, can_wait).await
+            this.enqueue(this.time.now(), operations, level).await
         };
         Either::Right(deferred.boxed())
     }
@@ -126,14 +127,14 @@ impl<E: Environment> SessionProposer<E> {
         &self,
         operations: Bytes,
     ) -> Result<SessionsProposed, ProposeError> {
-        self.propose(self.time.now(), operations, false).await
+        self.propose(self.time.now(), operations, CommitLevel::AppliedHere).await
     }
 
     fn enqueue(
         &self,
         now: Millis,
         operations: Bytes,
-        can_wait: bool,
+        level: CommitLevel,
     ) -> impl Future<Output = Result<SessionsProposed, ProposeError>> + Send + use<E> {
         let mut batches = lock(&self.batches);
         batches.last += 1;
@@ -150,7 +151,7 @@ impl<E: Environment> SessionProposer<E> {
         limits.payload_bytes = limits.payload_bytes.and(Some(estimate));
         let batch = SessionBatch { origin, now, limits, teams: self.state.team_uses(), operations };
         // Queue under the lock, to preserve sequence order.
-        let proposed = self.queue.propose_when(&Command::Sessions(batch), can_wait);
+        let proposed = self.queue.propose_when(&Command::Sessions(batch), level);
         drop(batches);
         let open = OpenBatch { batches: Arc::clone(&self.batches), seq };
         async move {

@@ -12,6 +12,7 @@ use std::task::{Context, Wake, Waker};
 use std::thread::{self, Thread};
 use std::time::{Duration, Instant};
 
+use broker_cluster::inter_thread::Traffic;
 use mio::{Events, Token};
 
 use schedule::Schedule;
@@ -43,9 +44,8 @@ pub(super) fn record_proposal(connection: Token) {
     SCHEDULE.with_borrow_mut(|it| it.record_proposal(connection.0));
 }
 
-/// Whether many connections each propose a little.
-pub(super) fn is_fan_in() -> bool {
-    SCHEDULE.with_borrow(|it| it.is_fan_in)
+pub(super) fn traffic() -> Traffic {
+    SCHEDULE.with_borrow(|it| it.traffic)
 }
 
 struct Interrupter(Waker, Thread);

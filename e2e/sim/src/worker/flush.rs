@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use broker_cluster::inter_thread::{ToHub, ToWorker, WorkerId};
+use broker_cluster::inter_thread::{ToHub, ToWorker, Traffic, WorkerId};
 use broker_core::codec::ReasonCode;
 use broker_core::engine::{AuthMethod, AuthOutcome, AuthRequest, Effect};
 use broker_core::interest::Destination;
@@ -126,13 +126,13 @@ impl Worker {
             Effect::ProposeSessions { proposal, operations, reach } => {
                 let operations = operations.into();
                 // Few clients make no fleet, so one worker claims to have one.
-                let is_fleet = worker.0 == 1;
+                let traffic = Traffic { has_fleet: worker.0 == 1, has_waiting_client: false };
                 self.tell_hub(ToHub::ProposeSessions {
                     worker,
                     proposal,
                     operations,
                     reach,
-                    is_fleet,
+                    traffic,
                 });
             }
         }

@@ -43,6 +43,8 @@ const BATCH_BYTES: usize = 256 * 1024;
 /// The replication progress that a batch must reach before its outcome is reported.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum CommitLevel {
+    /// Like `Later`, but nothing at all depends on it soon, so it can wait much longer.
+    Eventually,
     /// Committed lazily with later proposals, because no client is waiting.
     Later,
     /// Committed by a quorum.
@@ -288,7 +290,7 @@ impl RaftAccess {
         // Unawaited operations join any batch.
         let is_apart = |batch: &Batch| {
             batch.commit_level != commit_level
-                && batch.commit_level.min(commit_level) != CommitLevel::Later
+                && batch.commit_level.min(commit_level) > CommitLevel::Later
         };
         let is_full = |batch: &Batch| is_apart(batch) || batch.operations.len() >= BATCH_BYTES;
         if durable.open.as_ref().is_some_and(is_full) {

@@ -12,6 +12,7 @@ use super::super::{DropReason, Engine};
 use super::outcomes::ProposalResult;
 use super::retry::needs_retry;
 use super::{CommitLevel, Completion};
+use crate::budget::Load;
 use crate::codec::ReasonCode;
 use crate::connection::ConnectionSlot;
 use crate::engine::durable::RaftAccess;
@@ -36,6 +37,19 @@ const DELIVERING_MAX: usize = 64;
 
 /// Sending stops at a message until it is repaired or reassigned, or the identity provider responds.
 struct Stop;
+
+/// A message stays in the replicated queue and window until its acknowledgement is committed, which
+/// matters only once either of them fills.
+fn acknowledgement_level(
+    usage: Option<(Load, u16)>,
+    limits: &broker_config::Sessions,
+) -> CommitLevel {
+    let has_space = usage.is_some_and(|(queued, window)| {
+        queued.count <= u64::from(window / 2).min(u64::from(limits.queued_messages_max / 8))
+            && queued.bytes <= limits.queued_bytes_max / 8
+    });
+    if has_space { CommitLevel::Eventually } else { CommitLevel::Later }
+}
 
 impl Engine {
     /// Sends the session's messages from the replicated state.
@@ -318,7 +332,8 @@ impl Proposals<'_> {
 
     pub(in crate::engine) fn flush_session(&mut self, slot: SessionSlot) {
         let connection = self.sessions.get(slot).and_then(|session| session.connection);
-        let connection = connection.and_then(|at| self.connections.at(at)).map(|state| state.id);
+        let connection = connection.and_then(|at| self.connections.at(at));
+        let (connection, window) = connection.map(|state| (state.id, state.send_window)).unzip();
         let Some(session) = self.sessions.get_mut(slot) else { return };
         let Some(view) = &mut session.durable else { return };
         view.is_dirty = false;
@@ -332,8 +347,11 @@ impl Proposals<'_> {
             let seqs = acknowledged.clone();
             let wait =
                 connection.map_or(Completion::Nothing, |id| Completion::Acknowledge(id, seqs));
+            let queued =
+                self.durable.store().and_then(|it| it.sessions().queued(session.client_id));
+            let level = acknowledgement_level(queued.zip(window), &self.config.sessions);
             let operation = Operation::Acknowledge { session, seqs: acknowledged };
-            self.durable.push_operation(&operation, wait, CommitLevel::Later);
+            self.durable.push_operation(&operation, wait, level);
         }
         if !received.is_empty() {
             let ids = received.iter().map(|seq| packet_id_of(*seq)).collect();

@@ -259,3 +259,29 @@ fn a_drop_by_one_full_session_is_counted_once_on_the_publishers_node() {
     assert_eq!(left.received(publisher), ["PUBACK #3 0x97"]);
     assert_eq!(left.engine.counters().dropped.queue_full, 3, "for each of the two");
 }
+
+#[test]
+fn an_acknowledgement_waits_long_only_while_the_queue_and_the_window_have_space() {
+    use CommitLevel::{Eventually, Later};
+    for (messages, bytes, window, expected) in [
+        (1_000, 1 << 20, 100, Eventually),
+        (10, 1 << 20, 100, Later),
+        (1_000, 3_000, 100, Later),
+        (1_000, 1 << 20, 4, Later),
+    ] {
+        let mut rig = Rig::durable();
+        let limits = &mut rig.engine.config.sessions;
+        (limits.queued_messages_max, limits.queued_bytes_max) = (messages, bytes);
+        let subscriber = rig.connect(super::streams::with_window(returning("s"), window));
+        rig.subscribe(subscriber, "#", AtLeastOnce);
+        let publisher = rig.client("p");
+        (0..3).for_each(|_| send(&mut rig, publisher, &"t".repeat(200), AtLeastOnce));
+        rig.answers.sessions = false;
+        rig.send(subscriber, &Packet::PubAck(ack(1)));
+        assert!(
+            matches!(rig.effects[..], [Effect::ProposeSessions { reach, .. }] if reach == expected),
+            "{messages}, {bytes}, {window}: {:?}",
+            rig.effects
+        );
+    }
+}

@@ -45,6 +45,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 use super::{DurableRoute, Outbound, SHARDS, SessionHolder, lock, shard_of};
+use crate::budget::Load;
 use crate::session::SubscriptionState;
 use crate::topic::is_shared;
 use crate::types::{Claim, Millis, NodeId, PacketId, QoS};
@@ -125,6 +126,11 @@ impl SessionStore {
         let shard = self.shard(client_id);
         let record = shard.get(client_id)?;
         record.holder.map(|holder| (holder, record.attachment))
+    }
+
+    /// The messages in a session's queue, including those in flight.
+    pub(crate) fn queued(&self, client_id: &str) -> Option<Load> {
+        self.shard(client_id).get(client_id).map(|it| Load { count: it.messages, bytes: it.bytes })
     }
 
     /// The stored username of a session, which is empty if it is anonymous.
