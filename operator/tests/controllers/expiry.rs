@@ -84,6 +84,20 @@ fn a_status_changes_and_causes_an_event_exactly_at_30_14_and_7_days_and_at_expir
 }
 
 #[test]
+fn the_status_names_the_clock_until_a_certificate_becomes_valid() {
+    let mut inventory = Inventory::default();
+    inventory.add(vec![certificate(Role::Given, "own", valid(70 * DAY, 365 * DAY))]);
+    let (mut status, forecast) = (MqttClusterStatus::default(), inventory.forecast(at(0)));
+    forecast.report(&mut status, None, at(0));
+    let condition = &status.conditions[0];
+    assert_eq!((&*condition.status, &*condition.reason), ("False", "CertificateNotYetValid"));
+    assert!(condition.message.contains("Secret own") && condition.message.contains("clock"));
+    let later = at(0) + forecast.cap_requeue_delay(Duration::MAX, at(0));
+    inventory.forecast(later).report(&mut status, None, later);
+    assert!(later <= at(70 * DAY) && status.conditions[0].status == "True", "{status:?}");
+}
+
+#[test]
 fn a_certificate_that_is_renewed_on_time_raises_nothing_however_short_its_life() {
     for life in [HOUR, DAY, 9 * DAY, 90 * DAY, 91 * DAY, 3650 * DAY] {
         let validity = valid(-300, life);

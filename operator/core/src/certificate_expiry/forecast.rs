@@ -17,6 +17,9 @@ use crate::condition::{Finding, set_conditions};
 /// The maximum warnings listed in the condition. Others appear as these are resolved.
 const NAMED_MAX: usize = 20;
 
+/// How far an issuer's clock may be ahead of the operator's without a warning.
+const SKEW_MAX: Duration = Duration::from_mins(5);
+
 /// A certificate that has passed a threshold, or all certificates of MqttUsers that have passed one.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Warning {
@@ -37,6 +40,8 @@ pub struct Warning {
 pub struct Forecast {
     /// The most urgent first.
     pub warnings: Vec<Warning>,
+    /// Describes the first server or client certificate that is not yet valid.
+    pub premature: Option<String>,
     /// The earliest expiry for each role.
     pub expiries: BTreeMap<Role, Timestamp>,
     /// The first failure to expect if the operator stops renewing and copying.
@@ -63,8 +68,12 @@ impl Inventory {
         let mut warnings: Vec<Warning> = own.chain(users).collect();
         warnings.sort_by_key(|one| (Reverse(one.stage), one.role, one.location.clone()));
         let thresholds = self.all().filter_map(|(_, validity, _)| validity.next_threshold(now));
+        let leaves = self.certificates.values().filter(|one| !one.is_authority);
+        let premature = leaves.filter(|one| one.validity.not_before > now + SKEW_MAX).min_by_key(|one| one.validity.not_before);
+        let thresholds = thresholds.chain(premature.map(|one| one.validity.not_before - SKEW_MAX));
         Forecast {
             warnings,
+            premature: premature.map(describe_premature),
             expiries,
             budget: self.operator_down_budget(now),
             next_threshold: thresholds.min(),
@@ -156,21 +165,31 @@ impl Forecast {
     }
 
     fn condition(&self) -> Finding {
-        let Some(worst) = self.warnings.first() else {
+        let premature = self.premature.as_ref().map(|_| "CertificateNotYetValid");
+        let Some(reason) = self.warnings.first().map(|one| one.stage.as_str()).or(premature) else {
             let message = "no certificate is near its end";
             return Finding::new(CERTIFICATES_RENEWED, true, "InTime", message);
         };
-        let mut message =
-            self.listed_warnings().map(|one| &*one.message).collect::<Vec<_>>().join("; ");
+        let warnings = self.listed_warnings().map(|one| &*one.message);
+        let mut message = Vec::from_iter(self.premature.as_deref().into_iter().chain(warnings)).join("; ");
         if let more @ 1.. = self.warnings.len().saturating_sub(NAMED_MAX) {
             message += &format!("; and {more} more");
         }
-        Finding::new(CERTIFICATES_RENEWED, false, worst.stage.as_str(), message)
+        Finding::new(CERTIFICATES_RENEWED, false, reason, message)
     }
 }
 
 fn describe_certificate(certificate: &Certificate) -> String {
     format!("the certificate \"{}\" in {},", certificate.name, certificate.location)
+}
+
+fn describe_premature(certificate: &Certificate) -> String {
+    format!(
+        "{} is not valid before {}: its issuer's clock was ahead, or the operator's is behind. \
+         Check time synchronisation (NTP)",
+        describe_certificate(certificate),
+        certificate.validity.not_before
+    )
 }
 
 fn warning(certificate: &Certificate, now: Timestamp) -> Option<Warning> {
