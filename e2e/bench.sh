@@ -12,7 +12,8 @@ bench() { "${isolated[@]}" "$binaries/mqtt-bench" "$1" --binaries "$binaries" "$
 
 run() {
 	case $1 in
-	devices | compare | cluster | overload | queued | interest | storm | schemas | extensions | revocation | clients | fleet) bench "$@" ;;
+	devices) [[ $* != *rabbitmq* && $* != *hivemq* ]] || ./e2e/tools.sh peers; bench "$@" ;;
+	compare | cluster | overload | queued | interest | storm | schemas | extensions | revocation | clients | fleet) bench "$@" ;;
 	identity | integrations | streams) ./e2e/tools.sh; bench "$@" ;;
 	operator) "$binaries/dunlin-e2e" bench --binaries "$binaries" "${@:2}" ;;
 	# Not part of `all`: it rewrites the measurements compiled into `mqtt-operator plan`, and the capacity guide's table.
@@ -24,7 +25,8 @@ run() {
 	all)
 		# A missed target does not stop the other benchmarks.
 		local line failed=()
-		for line in devices compare cluster overload 'queued --resident-max 300000000 --restart-max 5' 'interest --known-max 2' \
+		for line in 'devices --strict --brokers three,rabbitmq,one,mosquitto,hivemq' compare cluster overload \
+			'queued --resident-max 300000000 --restart-max 5' 'interest --known-max 2' \
 			identity storm integrations schemas extensions 'revocation --closed-max 2' 'clients --page-max 200 --wait-max 50' \
 			fleet streams operator; do
 			# shellcheck disable=SC2086

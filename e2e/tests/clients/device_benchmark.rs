@@ -7,7 +7,8 @@ use crate::cluster::binaries;
 #[test]
 fn every_kind_of_row_delivers_all_messages_on_dunlin_and_mosquitto() {
     let Some(mosquitto) = test_kit::program("mosquitto") else { return };
-    let rows = ["tls-acls-5k", "broadcast-10k", "durable-1k", "durable-reconnect"];
+    let rows =
+        ["replicated-idle", "tls-acls-5k", "broadcast-10k", "durable-1k", "durable-reconnect"];
     let arguments = format!(
         "devices --devices 20 --rounds 1 --seconds 0.05 --brokers one,mosquitto --only {} --mosquitto",
         rows.join(",")

@@ -15,7 +15,6 @@ use tokio::time::{Instant, sleep, sleep_until};
 use super::row::{Row, Shape};
 use crate::target::{Connection, Target, next_connection};
 
-const BACKENDS: usize = 4;
 const PAYLOAD_BYTES: usize = 256;
 /// Connections that are opened at once.
 const CONNECTING_MAX: usize = 500;
@@ -52,7 +51,7 @@ impl<'a> Generator<'a> {
         let (devices, backends, readers, received, sent) = Default::default();
         let epoch = Instant::now();
         let mut this = Self { row, targets, epoch, devices, backends, readers, received, sent };
-        this.backends = this.open("backend", BACKENDS, |_| row.backend_filter()).await?.0;
+        this.backends = this.open("backend", row.backends, |_| row.backend_filter()).await?.0;
         this.devices = this.open("device", count, |device| row.device_filter(device)).await?.0;
         Ok(this)
     }
@@ -138,7 +137,9 @@ impl<'a> Generator<'a> {
         let device = number * STRIDE % count;
         let mut link = match self.row.shape {
             Shape::Telemetry => self.devices[device].borrow_mut(),
-            Shape::Commands | Shape::Broadcast => self.backends[device % BACKENDS].borrow_mut(),
+            Shape::Commands | Shape::Broadcast => {
+                self.backends[device % self.row.backends].borrow_mut()
+            }
         };
         let (topic, mut payload) = (self.row.topic(device, number / count), [0; PAYLOAD_BYTES]);
         payload[..8].copy_from_slice(&((due - self.epoch).as_nanos() as u64).to_be_bytes());

@@ -2,6 +2,8 @@
 
 mod cost;
 mod generator;
+mod limits;
+mod peers;
 mod row;
 mod servers;
 
@@ -10,7 +12,9 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use clap::value_parser;
+use futures::FutureExt as _;
 use tokio::task::LocalSet;
+use tokio::time::{Instant, sleep};
 
 use crate::output::print_head;
 use crate::process::{allow_connections, binaries, runtime};
@@ -23,15 +27,16 @@ use servers::{Kind, Servers};
 /// The p99 latency that the highest rate must keep.
 const LATENCY_MAX: Duration = Duration::from_millis(50);
 /// The search for that rate begins here, and doubles it at most this often.
-const FIRST_RATE: u32 = 5_000;
-const DOUBLINGS_MAX: u32 = 8;
+const FIRST_RATE: u32 = 1_250;
+const DOUBLINGS_MAX: u32 = 10;
 /// Then it narrows the range this often.
 const BISECTIONS: u32 = 3;
 
-const COLUMNS: [&str; 9] = [
+const COLUMNS: [&str; 10] = [
     "Row",
     "Broker",
     "Per second",
+    "Cores",
     "CPU µs",
     "System calls",
     "Wake-ups",
@@ -40,7 +45,7 @@ const COLUMNS: [&str; 9] = [
     "Missing",
 ];
 
-/// Measures the cost of a device fleet on Dunlin and Mosquitto. This is the main benchmark.
+/// Measures the cost of a device fleet on Dunlin and its peers. This is the main benchmark.
 ///
 /// Devices and four backends exchange 256 B messages at QoS 1 with MQTT 3.1.1, at a fixed rate.
 /// Costs are per delivered message, summed over all brokers. Counting system calls needs perf and
@@ -68,15 +73,18 @@ pub struct DevicesArgs {
     /// The measured time of a round. Warming up takes a third of it.
     #[arg(long, default_value_t = 6.0)]
     seconds: f64,
+    /// Fail if Dunlin's CPU time exceeds a limit, relative to a peer's.
+    #[arg(long)]
+    strict: bool,
 }
 
-/// The numeric columns of one round. System calls are NaN if they can't be counted.
+/// The numeric columns of one round. Those that were not measured are not finite.
 type Figures = [f64; COLUMNS.len() - 2];
 
 /// `mqtt-bench devices`.
 ///
 /// # Errors
-/// A broker does not start, refuses a client or delivers nothing.
+/// A broker does not start, refuses a client or delivers nothing; a limit is exceeded with `--strict`.
 pub fn main(args: &DevicesArgs) -> Result<()> {
     let length = Duration::try_from_secs_f64(args.seconds).context("--seconds")?;
     ensure!(!length.is_zero(), "--seconds must be above 0");
@@ -84,8 +92,9 @@ pub fn main(args: &DevicesArgs) -> Result<()> {
     let dunlin = binaries(args.binaries.as_deref())?.join("mqtt-broker");
     print_head(&format!("{} devices, medians of {} rounds", args.devices, args.rounds), &COLUMNS);
     let is_chosen = |row: &&Row| args.only.is_empty() || args.only.iter().any(|it| it == row.name);
+    let mut exceeded = Vec::new();
     for row in ROWS.iter().filter(is_chosen) {
-        let kinds = args.brokers.iter().filter(|kind| !(row.has_acls && **kind == Kind::Three));
+        let kinds = args.brokers.iter().filter(|kind| row.runs_on(**kind));
         let mut results = Vec::from_iter(kinds.map(|kind| (*kind, Vec::new())));
         for _ in 0..args.rounds {
             for (kind, rounds) in &mut results {
@@ -94,20 +103,23 @@ pub fn main(args: &DevicesArgs) -> Result<()> {
                 rounds.push(round.with_context(|| format!("{} on {kind:?}", row.name))?);
             }
         }
-        results.iter().for_each(|(kind, rounds)| print_row(row, *kind, rounds));
+        let costs = results.iter().map(|(kind, rounds)| (*kind, print_row(row, *kind, rounds)));
+        exceeded.extend(limits::exceeded(row.name, &Vec::from_iter(costs)));
     }
+    ensure!(!args.strict || exceeded.is_empty(), "{}", exceeded.join("\n"));
     Ok(())
 }
 
-fn print_row(row: &Row, kind: Kind, rounds: &[Figures]) {
+/// Prints the medians, and returns that of the CPU time.
+fn print_row(row: &Row, kind: Kind, rounds: &[Figures]) -> f64 {
     let column = |at: usize| Vec::from_iter(rounds.iter().map(|figures| figures[at]));
-    let [rate, cpu, calls, wake_ups, p50, p99] = std::array::from_fn(|at| median(&column(at)));
-    let calls = if calls.is_nan() { String::new() } else { format!("{calls:.2}") };
-    let missing: f64 = column(6).iter().sum();
-    println!(
-        "| {} | {kind:?} | {rate:.0} | {cpu:.1} | {calls} | {wake_ups:.2} | {p50:.2} | {p99:.2} | {missing} |",
-        row.name
-    );
+    let cells = [0, 3, 1, 2, 2, 2, 2].into_iter().enumerate().map(|(at, digits)| {
+        let value = median(&column(at));
+        if value.is_finite() { format!("{value:.digits$}") } else { String::new() }
+    });
+    let missing: f64 = column(7).iter().sum();
+    println!("| {} | {kind:?} | {} | {missing} |", row.name, Vec::from_iter(cells).join(" | "));
+    median(&column(2))
 }
 
 fn run_round(
@@ -122,25 +134,37 @@ fn run_round(
     LocalSet::new().block_on(&runtime()?, async {
         let mut generator = Generator::connect(row, targets, devices).await?;
         let rate = match row.pace {
+            Pace::Idle => Some(0),
             Pace::Fixed(rate) => Some(rate),
-            Pace::Highest => Some(highest_rate(&mut generator, length / 3).await?),
+            Pace::Highest => {
+                generator.run(FIRST_RATE, kind.warm_up().max(length / 3)).await?;
+                Some(highest_rate(&mut generator, length / 3).await?)
+            }
             Pace::Reconnect => None,
         };
         let mut run = async |length| match rate {
+            Some(0) => sleep(length).map(|()| Ok(Deliveries::default())).await,
             Some(rate) => generator.run(rate, length).await,
             None => generator.reconnect().await,
         };
+        let warm_at = Instant::now() + kind.warm_up();
+        while Instant::now() < warm_at && row.pace != Pace::Highest {
+            run(length / 3).await?;
+        }
         // Counting slows the brokers down, so it happens while they warm up.
         let calls = SystemCalls::start(pids);
         let warming = run(length / 3).await;
         let calls = calls.and_then(SystemCalls::count).map_or(f64::NAN, |count| count as f64);
         let calls = calls / warming?.latencies.len() as f64;
-        let before = Cost::of(pids)?;
+        let (before, began) = (Cost::of(pids)?, Instant::now());
         let deliveries = run(length).await?;
         let (cost, count) = (Cost::of(pids)?.since(before), deliveries.latencies.len() as f64);
-        let millis = |percent| percentile(&deliveries, percent).as_secs_f64() * 1e3;
+        let millis = |percent| {
+            percentile(&deliveries, percent).map_or(f64::NAN, |it| it.as_secs_f64() * 1e3)
+        };
         Ok([
             rate.map_or_else(|| count * 1e3 / millis(100), f64::from),
+            cost.cpu.div_duration_f64(began.elapsed()),
             cost.cpu.as_secs_f64() * 1e6 / count,
             calls,
             cost.wake_ups as f64 / count,
@@ -151,15 +175,15 @@ fn run_round(
     })
 }
 
-fn percentile(deliveries: &Deliveries, percent: usize) -> Duration {
-    deliveries.latencies[(deliveries.latencies.len() - 1) * percent / 100]
+fn percentile(deliveries: &Deliveries, percent: usize) -> Option<&Duration> {
+    deliveries.latencies.get(deliveries.latencies.len().checked_sub(1)? * percent / 100)
 }
 
 /// Searches for the highest rate at which every message arrives, and p99 is within the limit.
 async fn highest_rate(generator: &mut Generator<'_>, length: Duration) -> Result<u32> {
     let mut holds = async |rate| {
         let deliveries = generator.run(rate, length).await?;
-        anyhow::Ok(deliveries.missing == 0 && percentile(&deliveries, 99) < LATENCY_MAX)
+        anyhow::Ok(deliveries.missing == 0 && percentile(&deliveries, 99) < Some(&LATENCY_MAX))
     };
     let (mut low, mut high) = (1, FIRST_RATE);
     while high < FIRST_RATE << DOUBLINGS_MAX && holds(high).await? {

@@ -1,5 +1,7 @@
 //! The workloads of `mqtt-bench devices`. Pure.
 
+use super::servers::Kind;
+
 /// Who sends to whom.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Shape {
@@ -14,6 +16,8 @@ pub(super) enum Shape {
 /// What a row measures.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Pace {
+    /// The clients are connected, but silent.
+    Idle,
     /// This many deliveries per second.
     Fixed(u32),
     /// The highest rate that keeps the latency limit.
@@ -34,6 +38,10 @@ pub(super) struct Row {
     /// Whether an ACL confines each device to its own topics.
     pub(super) has_acls: bool,
     pub(super) topics_per_device: usize,
+    /// One backend needs no shared subscription, which RabbitMQ lacks.
+    pub(super) backends: usize,
+    /// The further brokers that run it.
+    peers: &'static [Kind],
 }
 
 const TELEMETRY: Row = Row {
@@ -44,12 +52,22 @@ const TELEMETRY: Row = Row {
     is_durable: false,
     has_acls: false,
     topics_per_device: 1,
+    backends: 4,
+    peers: &[],
 };
+const SINGLE: Row = Row { peers: &[Kind::Hivemq], ..TELEMETRY };
+const REPLICATED: Row =
+    Row { is_durable: true, backends: 1, peers: &[Kind::Rabbitmq], ..TELEMETRY };
 const COMMANDS: Row = Row { name: "commands-5k", shape: Shape::Commands, ..TELEMETRY };
 
-pub(super) const ROWS: [Row; 14] = [
+pub(super) const ROWS: [Row; 19] = [
+    Row { name: "replicated-idle", pace: Pace::Idle, ..REPLICATED },
+    Row { name: "replicated-1k", pace: Pace::Fixed(1_000), ..REPLICATED },
+    Row { name: "replicated-highest-rate", pace: Pace::Highest, ..REPLICATED },
+    Row { name: "replicated-reconnect", pace: Pace::Reconnect, ..REPLICATED },
+    Row { name: "idle", pace: Pace::Idle, ..SINGLE },
     Row { name: "telemetry-1k", pace: Pace::Fixed(1_000), ..TELEMETRY },
-    TELEMETRY,
+    SINGLE,
     Row { name: "telemetry-20k", pace: Pace::Fixed(20_000), ..TELEMETRY },
     Row { name: "tls-5k", is_tls: true, ..TELEMETRY },
     Row { name: "tls-acls-5k", is_tls: true, has_acls: true, ..TELEMETRY },
@@ -59,12 +77,20 @@ pub(super) const ROWS: [Row; 14] = [
     Row { name: "durable-1k", is_durable: true, pace: Pace::Fixed(1_000), ..TELEMETRY },
     Row { name: "durable-5k", is_durable: true, ..TELEMETRY },
     Row { name: "durable-commands-5k", is_durable: true, ..COMMANDS },
-    Row { name: "reconnect", pace: Pace::Reconnect, ..COMMANDS },
+    Row { name: "reconnect", pace: Pace::Reconnect, shape: Shape::Commands, ..SINGLE },
     Row { name: "durable-reconnect", is_durable: true, pace: Pace::Reconnect, ..COMMANDS },
-    Row { name: "highest-rate", pace: Pace::Highest, ..TELEMETRY },
+    Row { name: "highest-rate", pace: Pace::Highest, ..SINGLE },
 ];
 
 impl Row {
+    pub(super) fn runs_on(&self, kind: Kind) -> bool {
+        match kind {
+            Kind::One | Kind::Mosquitto => true,
+            Kind::Three => !self.has_acls,
+            Kind::Rabbitmq | Kind::Hivemq => self.peers.contains(&kind),
+        }
+    }
+
     /// The filter of a device, if it subscribes.
     pub(super) fn device_filter(&self, device: usize) -> Option<String> {
         match self.shape {
@@ -76,7 +102,8 @@ impl Row {
 
     /// The filter of a backend, if it subscribes.
     pub(super) fn backend_filter(&self) -> Option<String> {
-        (self.shape == Shape::Telemetry).then(|| "$share/workers/devices/+/telemetry/+".to_owned())
+        let share = if self.backends > 1 { "$share/workers/" } else { "" };
+        (self.shape == Shape::Telemetry).then(|| format!("{share}devices/+/telemetry/+"))
     }
 
     /// The topic of a device's message with this number.

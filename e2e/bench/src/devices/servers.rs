@@ -7,6 +7,7 @@ use std::time::Duration;
 use anyhow::Result;
 use test_servers::Pki;
 
+use super::peers;
 use super::row::Row;
 use crate::brokers::{Brokers, ClusterSettings, loopback};
 use crate::compare::broker::start_with_conf;
@@ -25,6 +26,21 @@ pub(super) enum Kind {
     Three,
     /// Mosquitto, which does not sync messages to disk.
     Mosquitto,
+    /// Three RabbitMQ nodes with quorum queues, which replicate and sync as Dunlin does.
+    Rabbitmq,
+    /// HiveMQ Community Edition, which neither replicates nor syncs.
+    Hivemq,
+}
+
+impl Kind {
+    /// The least time that its runtime needs under load to reach a steady state.
+    pub(super) const fn warm_up(self) -> Duration {
+        Duration::from_secs(match self {
+            Self::Hivemq => 30,
+            Self::Rabbitmq => 10,
+            Self::One | Self::Three | Self::Mosquitto => 0,
+        })
+    }
 }
 
 /// Running brokers, which stop when dropped.
@@ -40,6 +56,17 @@ impl Servers {
         match kind {
             Kind::Three => Self::cluster(program, row, dir),
             Kind::One | Kind::Mosquitto => Self::single(program, row, dir),
+            Kind::Rabbitmq => peers::rabbitmq(dir).map(|(nodes, mapper)| Self::peer(nodes, mapper)),
+            Kind::Hivemq => Ok(Self::peer(vec![peers::hivemq(dir)?], ())),
+        }
+    }
+
+    fn peer(nodes: Vec<peers::Node>, helper: impl Send + 'static) -> Self {
+        let target = |address| Target { address, tls: None, login: None, version: Version::V311 };
+        Self {
+            targets: nodes.iter().map(|it| target(it.1)).collect(),
+            pids: nodes.iter().map(|it| it.0.id()).collect(),
+            _processes: Box::new((nodes, helper)),
         }
     }
 
