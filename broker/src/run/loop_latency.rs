@@ -3,7 +3,7 @@
 //!
 //! An iteration ends when the thread parks or a probe task runs. On a busy thread the probe waits
 //! for a timer, like a heartbeat. On an idle thread it only runs a few times after each wake-up,
-//! so it neither wakes the thread nor causes a system call.
+//! so it never wakes the thread, and polls for I/O only once.
 
 use std::future::poll_fn;
 use std::sync::{Arc, Mutex};
@@ -47,8 +47,9 @@ pub(super) fn measured_runtime(turns: Arc<LoopLatency>) -> std::io::Result<Runti
         loop {
             if lock(&meter).is_busy() {
                 tokio::time::sleep(TICK).await;
-            } else if last >= SLICE_MIN {
+            } else if last >= SLICE_MIN || passes == PASSES {
                 tokio::task::yield_now().await;
+                passes = PASSES + 1;
             } else if passes < PASSES {
                 requeue().await;
                 passes += 1;

@@ -43,23 +43,29 @@ const FLEET_PERIOD: Duration = Duration::from_millis(10);
 /// Like [`SHARED_DELAY`], for such a fleet. The round itself takes the rest of the period.
 const FLEET_DELAY: Duration = Duration::from_millis(7);
 
-/// What the next round contains so far.
-#[derive(Debug, Clone, Copy)]
+/// The proposals of a round.
+#[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Gathered {
-    /// The highest level of its proposals. Forwarded ones are above [`CommitLevel::Committed`].
-    pub(super) level: CommitLevel,
-    /// The proposals that followers have forwarded.
-    pub(super) followers: usize,
+    /// Their highest level.
+    level: Option<CommitLevel>,
+    /// Those that followers have forwarded.
+    followers: usize,
+    /// Those that may have waited for long, and so are no sign of load.
+    lingering: usize,
 }
 
 impl Gathered {
-    pub(super) const NOTHING: Self = Self { level: CommitLevel::Eventually, followers: 0 };
+    pub(super) fn add(&mut self, level: CommitLevel, is_forwarded: bool) {
+        self.level = self.level.max(Some(level));
+        self.followers += usize::from(is_forwarded);
+        self.lingering += usize::from(level == CommitLevel::Eventually);
+    }
 
     /// How long the proposals wait for one that needs a round of its own.
     pub(super) const fn linger(self) -> Duration {
         match self.level {
-            CommitLevel::Eventually => Duration::from_millis(200),
-            CommitLevel::Later => Duration::from_millis(10),
+            Some(CommitLevel::Eventually) => Duration::from_millis(200),
+            Some(CommitLevel::Later) => Duration::from_millis(10),
             _ => Duration::ZERO,
         }
     }
@@ -72,19 +78,19 @@ pub(super) struct Completed<'a> {
     pub(super) duration: Duration,
     pub(super) traffic: Traffic,
     pub(super) is_forwarded: bool,
-    /// On the leader: the followers that took part.
-    pub(super) followers: usize,
+    pub(super) gathered: Gathered,
+    /// The other brokers that are connected.
+    pub(super) peers: usize,
 }
 
 /// The delay before the next round, counted from the end of the last.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(super) struct BatchDelay {
     minimum: Duration,
-    /// The longer delay that applies until a more urgent proposal arrives.
-    for_fleet: Option<Duration>,
-    /// The followers that took part in the last round, and whether they probably serve a fleet.
+    /// The followers that the leader waits for.
     followers: usize,
-    has_fleet: bool,
+    /// The longer delay and its followers, which apply until a more urgent proposal arrives.
+    for_fleet: Option<(Duration, usize)>,
 }
 
 impl BatchDelay {
@@ -95,30 +101,37 @@ impl BatchDelay {
         let Traffic { has_fleet, has_waiting_client } = round.traffic;
         let period = match has_fleet {
             true => PERIOD_MAX,
-            false => COMMAND_STEP.saturating_mul(steps(round.outcomes.len(), FEW_COMMANDS_MAX)),
+            false => COMMAND_STEP.saturating_mul(steps(
+                round.outcomes.len(),
+                FEW_COMMANDS_MAX + round.gathered.lingering,
+            )),
         };
         let period = period.max(CONNECT_STEP.saturating_mul(connects).min(CONNECT_PERIOD_MAX));
-        let (minimum, for_fleet) = match round.is_forwarded || round.followers > 0 {
+        let left = |period: Duration| period.saturating_sub(round.duration);
+        let minimum = match round.is_forwarded || round.gathered.followers > 0 {
             _ if period.is_zero() => return Self::default(),
-            true => (period.min(SHARED_DELAY), FLEET_DELAY),
-            false => [period.min(PERIOD_MAX), FLEET_PERIOD]
-                .map(|it| it.saturating_sub(round.duration))
-                .into(),
+            true => period.min(SHARED_DELAY),
+            false => left(period.min(PERIOD_MAX)),
         };
-        let for_fleet = (has_fleet && !has_waiting_client).then_some(for_fleet);
-        Self { minimum, for_fleet, followers: round.followers, has_fleet }
+        // Waiting for every follower brings one that has missed a round back in step.
+        let for_fleet = match round.peers {
+            0 => (left(FLEET_PERIOD), 0),
+            peers => (FLEET_DELAY, if round.is_forwarded { 0 } else { peers }),
+        };
+        // Followers with a fleet do not return within the short delay.
+        let followers = if has_fleet { 0 } else { round.gathered.followers };
+        Self {
+            minimum,
+            followers,
+            for_fleet: (has_fleet && !has_waiting_client).then_some(for_fleet),
+        }
     }
 
-    /// The delay for the next round, once `elapsed` has passed since the last. The leader waits for
-    /// followers only if they are about to arrive.
-    pub(super) fn for_round(self, next: Gathered, elapsed: Duration) -> Duration {
-        let for_fleet = self.for_fleet.filter(|_| next.level <= CommitLevel::Committed);
-        let are_fleets_due = for_fleet.is_some() || elapsed + SHARED_DELAY >= FLEET_DELAY;
-        match next.followers < self.followers {
-            true if are_fleets_due => FLEET_DELAY + FOLLOWER_DELAY,
-            true if !self.has_fleet => self.minimum + FOLLOWER_DELAY,
-            _ => for_fleet.unwrap_or(self.minimum),
-        }
+    /// The delay for a round with these proposals.
+    pub(super) fn for_round(self, next: Gathered) -> Duration {
+        let for_fleet = self.for_fleet.filter(|_| next.level <= Some(CommitLevel::Committed));
+        let (delay, followers) = for_fleet.unwrap_or((self.minimum, self.followers));
+        delay + if next.followers < followers { FOLLOWER_DELAY } else { Duration::ZERO }
     }
 }
 
@@ -137,9 +150,11 @@ mod tests {
     impl BatchDelay {
         /// The delay for a publish, once this many followers have forwarded their proposals.
         fn with_followers(self, followers: usize) -> Duration {
-            let level =
-                if followers > 0 { CommitLevel::AppliedHere } else { CommitLevel::Committed };
-            self.for_round(Gathered { level, followers }, Duration::ZERO)
+            self.for_round(Gathered {
+                level: Some(CommitLevel::Committed),
+                followers,
+                lingering: 0,
+            })
         }
     }
 
@@ -162,25 +177,32 @@ mod tests {
         }
     }
 
-    #[test]
-    fn a_fleet_does_not_delay_a_waiting_client_a_connect_or_an_early_follower() {
-        let round = Completed { traffic: FLEET, followers: 2, ..Completed::default() };
-        assert!(after(9, round).with_followers(0) >= FLEET_DELAY);
-        let traffic = Traffic { has_waiting_client: true, ..FLEET };
-        assert_eq!(after(9, Completed { traffic, ..round }).with_followers(0), SHARED_DELAY);
-        let connect = Gathered { level: CommitLevel::AppliedHere, followers: 0 };
-        assert_eq!(after(9, round).for_round(connect, Duration::ZERO), SHARED_DELAY);
-        assert_eq!(after(9, round).with_followers(1), SHARED_DELAY);
+    fn led(followers: usize, traffic: Traffic) -> Completed<'static> {
+        let gathered = Gathered { followers, ..Gathered::default() };
+        Completed { gathered, traffic, peers: 2, ..Completed::default() }
     }
 
     #[test]
-    fn the_fleets_of_two_followers_share_a_round_even_if_the_leader_has_no_clients() {
-        let delay = after(9, Completed { followers: 2, ..Completed::default() });
-        let is_waiting = [1, 2].map(|followers| {
-            delay.for_round(Gathered { level: CommitLevel::AppliedHere, followers }, FLEET_DELAY)
-                > FLEET_DELAY
-        });
-        assert_eq!(is_waiting, [true, false]);
+    fn a_fleet_does_not_delay_a_waiting_client_or_a_connect() {
+        let waiting = Traffic { has_waiting_client: true, ..FLEET };
+        assert_eq!(after(9, led(2, waiting)).with_followers(0), SHARED_DELAY);
+        let mut connect = Gathered::default();
+        connect.add(CommitLevel::AppliedHere, false);
+        assert_eq!(after(9, led(2, FLEET)).for_round(connect), SHARED_DELAY);
+    }
+
+    #[test]
+    fn a_fleets_round_waits_for_a_follower_that_missed_the_last_one() {
+        let delay = after(9, led(1, FLEET));
+        assert!(delay.with_followers(1) > FLEET_DELAY);
+        assert_eq!(delay.with_followers(2), FLEET_DELAY);
+    }
+
+    #[test]
+    fn acknowledgements_that_share_a_lone_messages_round_cause_no_delay() {
+        let mut gathered = Gathered::default();
+        (0..5).for_each(|_| gathered.add(CommitLevel::Eventually, false));
+        assert_eq!(after(6, Completed { gathered, ..Completed::default() }), BatchDelay::default());
     }
 
     #[test]
@@ -198,7 +220,7 @@ mod tests {
 
     #[test]
     fn a_busy_leader_waits_for_its_followers_and_no_longer_than_they_do() {
-        let leader = Completed { followers: 2, ..Completed::default() };
+        let leader = led(2, Traffic::default());
         let follower =
             after(9, Completed { is_forwarded: true, ..Completed::default() }).with_followers(0);
         assert!(after(9, leader).with_followers(1) > follower);

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use broker_core::cluster_state::{Command, CommandBatch, Outcome};
 use broker_core::engine::CommitLevel;
-use bytes::{Buf, Bytes};
+use bytes::{Buf, BufMut, Bytes, BytesMut};
 use openraft::async_runtime::WatchReceiver;
 use openraft::{AsyncRuntime, Instant, ServerState};
 use serde::{Deserialize, Serialize};
@@ -17,11 +17,17 @@ use super::encoding::encode_form;
 use super::proposal_stats::ProposalStats;
 use super::type_config::Raft;
 use crate::frame::FRAME_BODY_BYTES_MAX;
+use crate::inter_thread::Traffic;
 use crate::replier::Replier;
 use crate::runtime_traits::Environment;
 
 /// Maximum queued proposals. A forwarded batch counts as one.
 const QUEUE_MAX: usize = 16_384;
+
+/// Flags of forwarded proposals, from `Feature::FleetRounds`: they can wait for a fleet's next round,
+/// and they come from a fleet themselves.
+const CAN_WAIT: u32 = 1 << 31;
+const HAS_FLEET: u32 = 1 << 30;
 
 /// Maximum total size of queued proposals.
 const QUEUED_BYTES_MAX: usize = 64 << 20;
@@ -217,10 +223,15 @@ impl<E: Environment> ProposalQueue<E> {
             reply_not_leader(replier);
             return;
         }
-        let Some((items, count)) = decode_forwarded(body) else {
+        let Some((items, count, flags)) = decode_forwarded(body) else {
             replier.fail("cannot decode forwarded proposals: run the same version");
             return;
         };
+        self.progress
+            .intake
+            .record(Traffic { has_fleet: flags & HAS_FLEET != 0, has_waiting_client: false });
+        let level =
+            if flags & CAN_WAIT == 0 { CommitLevel::AppliedHere } else { CommitLevel::Committed };
         let origin = Origin::Forwarded { replier, term };
         let deadline = InstantOf::<E>::now() + PROPOSE_TIMEOUT;
         if let Err(proposal) = self.queue(PendingProposal {
@@ -229,7 +240,7 @@ impl<E: Environment> ProposalQueue<E> {
             origin,
             number: 0,
             deadline,
-            level: CommitLevel::AppliedHere,
+            level,
             is_uncertain: false,
         }) && let Origin::Forwarded { replier, .. } = proposal.origin
         {
@@ -259,9 +270,29 @@ pub(super) fn reply_not_leader(replier: Replier) {
     }
 }
 
+/// Encodes a follower's round: the number of commands with the flags, and the commands.
+pub(super) fn encode_forwarded<E: Environment>(
+    batch: &[PendingProposal<E>],
+    traffic: Option<Traffic>,
+) -> BytesMut {
+    let can_wait = |it: &Traffic| {
+        !it.has_waiting_client && batch.iter().all(|it| it.level <= CommitLevel::Committed)
+    };
+    let flags =
+        traffic.filter(can_wait).map_or(0, |it| CAN_WAIT | (HAS_FLEET * u32::from(it.has_fleet)));
+    let bytes: usize = batch.iter().map(|proposal| proposal.items.len()).sum();
+    let mut body = BytesMut::with_capacity(size_of::<u32>() + bytes);
+    body.put_u32_le(flags | batch.iter().map(|proposal| proposal.count).sum::<usize>() as u32);
+    for proposal in batch {
+        body.put_slice(&proposal.items);
+    }
+    body
+}
+
 /// Commands that can't be read must not enter the log: no node could apply them.
-fn decode_forwarded(mut body: Bytes) -> Option<(Bytes, usize)> {
-    let count = body.try_get_u32_le().ok()? as usize;
+fn decode_forwarded(mut body: Bytes) -> Option<(Bytes, usize, u32)> {
+    let header = body.try_get_u32_le().ok()?;
+    let count = (header & !(CAN_WAIT | HAS_FLEET)) as usize;
     let commands = CommandBatch::decode_items(body.clone()).ok()?;
-    (commands.len() == count).then_some((body, count))
+    (commands.len() == count).then_some((body, count, header))
 }

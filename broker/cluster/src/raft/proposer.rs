@@ -9,11 +9,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use broker_core::cluster_state::{CommandBatch, Outcome, RetainedLimits};
+use broker_core::cluster_state::{CommandBatch, Feature, Outcome, RetainedLimits};
 use broker_core::message_store::MessageStore;
 use broker_core::state::ReplicatedState;
 use broker_core::types::NodeId;
-use bytes::{BufMut, BytesMut};
 use futures::StreamExt as _;
 use openraft::async_runtime::WatchReceiver;
 use openraft::errors::ClientWriteError;
@@ -33,6 +32,7 @@ use super::proposal_results::{
 };
 use super::proposals::{
     ForwardResponse, InstantOf, Origin, PROPOSE_TIMEOUT, PendingProposal, ProposalQueue,
+    encode_forwarded,
 };
 use super::rpc_client::kind;
 use super::type_config::Raft;
@@ -137,7 +137,7 @@ impl<E: Environment> Proposer<E> {
             wait_for_spill::<E>(&self.messages).await;
             let last =
                 proposals.iter().fold(self.progress.settled.get(), |last, it| last.max(it.number));
-            self.commit_round(proposals, gathered.followers, traffic).await;
+            self.commit_round(proposals, gathered, traffic, &state).await;
             self.progress.settled.set(last);
             self.queued_bytes.fetch_sub(bytes, Ordering::Relaxed);
             if bytes >= RESERVE_BYTES_PER_MILLI && state.allowance().is_in_reserve() {
@@ -157,14 +157,13 @@ impl<E: Environment> Proposer<E> {
         let bytes_max =
             if state.allowance().is_in_reserve() { ROUND_BYTES_IN_RESERVE } else { ROUND_BYTES };
         let mut round =
-            Round { proposals: Vec::new(), bytes: 0, bytes_max, gathered: Gathered::NOTHING };
+            Round { proposals: Vec::new(), bytes: 0, bytes_max, gathered: Gathered::default() };
         if let Some(proposal) = self.next.take() {
             self.add(&mut round, proposal);
         }
         let last = self.delay.take();
-        let until = |round: &Round<E>| {
-            last.map(|(ended, delay)| ended + delay.for_round(round.gathered, ended.elapsed()))
-        };
+        let until =
+            |round: &Round<E>| last.map(|(ended, delay)| ended + delay.for_round(round.gathered));
         self.gather(&mut round, until).await;
         self.progress.intake.open().await;
         if round.proposals.is_empty() {
@@ -172,7 +171,7 @@ impl<E: Environment> Proposer<E> {
             self.add(&mut round, first);
         }
         let began = InstantOf::<E>::now();
-        self.gather(&mut round, |it| until(it).max(Some(began + it.gathered.linger()))).await;
+        self.gather(&mut round, |it| Some(began + it.gathered.linger())).await;
         Some(round)
     }
 
@@ -208,9 +207,7 @@ impl<E: Environment> Proposer<E> {
             return;
         }
         round.bytes = bytes;
-        round.gathered.followers +=
-            usize::from(matches!(proposal.origin, Origin::Forwarded { .. }));
-        round.gathered.level = round.gathered.level.max(proposal.level);
+        round.gathered.add(proposal.level, matches!(proposal.origin, Origin::Forwarded { .. }));
         round.proposals.push(proposal);
     }
 
@@ -218,8 +215,9 @@ impl<E: Environment> Proposer<E> {
     async fn commit_round(
         &mut self,
         mut batch: Vec<PendingProposal<E>>,
-        followers: usize,
+        gathered: Gathered,
         traffic: Traffic,
+        replica: &ReplicatedState,
     ) {
         loop {
             self.fail_timed_out(&mut batch);
@@ -244,20 +242,22 @@ impl<E: Environment> Proposer<E> {
                 reject_forwarded(&mut batch);
                 match leader.map(NodeId) {
                     Some(leader) if self.links.is_live(leader) && self.can_apply() => {
-                        self.forward(leader, &mut batch).await
+                        let traffic = replica.has_feature(Feature::FleetRounds).then_some(traffic);
+                        self.forward(leader, &mut batch, traffic).await
                     }
                     _ => None,
                 }
             };
             match result {
                 Some(Committed { log_indexes, outcomes }) => {
-                    let (outcomes_of, duration) = (&outcomes[..], started.elapsed());
+                    let (duration, peers) = (started.elapsed(), self.links.live().len());
                     let round = Completed {
-                        outcomes: outcomes_of,
+                        outcomes: &outcomes,
                         duration,
                         traffic,
                         is_forwarded,
-                        followers,
+                        gathered,
+                        peers,
                     };
                     self.delay = Some((started + duration, BatchDelay::after_round(round)));
                     if let Some(last) = log_indexes.last() {
@@ -329,11 +329,16 @@ impl<E: Environment> Proposer<E> {
     }
 
     /// Forwards proposals to the leader; `None` if they failed or the result is unknown.
-    async fn forward(&self, leader: NodeId, batch: &mut [PendingProposal<E>]) -> Option<Committed> {
+    async fn forward(
+        &self,
+        leader: NodeId,
+        batch: &mut [PendingProposal<E>],
+        traffic: Option<Traffic>,
+    ) -> Option<Committed> {
         if batch.is_empty() {
             return None;
         }
-        let body = encode_forwarded(batch);
+        let body = encode_forwarded(batch, traffic);
         let request = self.links.request(leader, kind::PROPOSE, &body);
         match E::Runtime::timeout_at(latest_deadline(batch), request).await {
             Ok(Ok(body)) => match decode_form("forward response", &body) {
@@ -363,16 +368,6 @@ pub(super) async fn wait_for_spill<E: Environment>(messages: &SpillStore) {
     while messages.is_behind() && InstantOf::<E>::now() < until {
         E::Runtime::sleep(SPILL_POLL_INTERVAL).await;
     }
-}
-
-fn encode_forwarded<E: Environment>(batch: &[PendingProposal<E>]) -> BytesMut {
-    let bytes: usize = batch.iter().map(|proposal| proposal.items.len()).sum();
-    let mut body = BytesMut::with_capacity(size_of::<u32>() + bytes);
-    body.put_u32_le(batch.iter().map(|proposal| proposal.count).sum::<usize>() as u32);
-    for proposal in batch {
-        body.put_slice(&proposal.items);
-    }
-    body
 }
 
 /// The latest deadline of these proposals.

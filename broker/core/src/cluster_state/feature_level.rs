@@ -126,6 +126,8 @@ pub enum Feature {
     FormerMembers,
     /// Brokers exchange heartbeats, and number, acknowledge and resend forwarded batches.
     ReliableLinks,
+    /// A follower tells the leader whether its forwarded proposals can wait for a fleet's next round.
+    FleetRounds,
     /// A subscription's retained message is queued although another connection has resumed the session.
     LateRetainedCopies,
 }
@@ -174,6 +176,7 @@ impl Feature {
             | Self::FormerMembers
             | Self::Dormancy
             | Self::ReliableLinks
+            | Self::FleetRounds
             | Self::LateRetainedCopies => 10,
         }
     }

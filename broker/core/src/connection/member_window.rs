@@ -6,7 +6,7 @@
 use crate::types::Millis;
 
 /// The smallest window, which is also Mosquitto's default.
-const WINDOW_MIN: u16 = 20;
+pub(crate) const WINDOW_MIN: u16 = 20;
 /// The period in which acknowledgements are counted.
 const PERIOD_MILLIS: u64 = 500;
 /// How often the window of a silent member grows, because it may acknowledge in batches.

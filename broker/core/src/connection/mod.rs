@@ -24,7 +24,7 @@ pub use external_acl_cache::{TopicAuthRequest, TopicDecision};
 pub(crate) use flow::Flow;
 pub(crate) use hook_state::{HeldDelivery, HookState};
 pub(crate) use inbound_alias::TopicAliases;
-pub(crate) use member_window::MemberWindow;
+pub(crate) use member_window::{MemberWindow, WINDOW_MIN};
 pub use origin::{AuthMethod, ConnectionOrigin};
 pub(crate) use outbound_alias::OutboundAliases;
 pub(crate) use output::{BufferPool, Output, packet_ends};

@@ -69,7 +69,9 @@ impl Inventory {
         warnings.sort_by_key(|one| (Reverse(one.stage), one.role, one.location.clone()));
         let thresholds = self.all().filter_map(|(_, validity, _)| validity.next_threshold(now));
         let leaves = self.certificates.values().filter(|one| !one.is_authority);
-        let premature = leaves.filter(|one| one.validity.not_before > now + SKEW_MAX).min_by_key(|one| one.validity.not_before);
+        let premature = leaves
+            .filter(|one| one.validity.not_before > now + SKEW_MAX)
+            .min_by_key(|one| one.validity.not_before);
         let thresholds = thresholds.chain(premature.map(|one| one.validity.not_before - SKEW_MAX));
         Forecast {
             warnings,
@@ -166,12 +168,13 @@ impl Forecast {
 
     fn condition(&self) -> Finding {
         let premature = self.premature.as_ref().map(|_| "CertificateNotYetValid");
-        let Some(reason) = self.warnings.first().map(|one| one.stage.as_str()).or(premature) else {
+        let Some(reason) = premature.or(self.warnings.first().map(|one| one.stage.as_str())) else {
             let message = "no certificate is near its end";
             return Finding::new(CERTIFICATES_RENEWED, true, "InTime", message);
         };
         let warnings = self.listed_warnings().map(|one| &*one.message);
-        let mut message = Vec::from_iter(self.premature.as_deref().into_iter().chain(warnings)).join("; ");
+        let mut message =
+            Vec::from_iter(self.premature.as_deref().into_iter().chain(warnings)).join("; ");
         if let more @ 1.. = self.warnings.len().saturating_sub(NAMED_MAX) {
             message += &format!("; and {more} more");
         }

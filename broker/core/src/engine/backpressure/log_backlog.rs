@@ -25,6 +25,8 @@ const PROPOSAL_BYTES: usize = 128;
 pub(in crate::engine) struct LogBacklog {
     window: LogWindow,
     position: u64,
+    /// The total size of the subscribers' PUBRECs, which are proposed only at the end of an iteration.
+    pub(in crate::engine) pubrec_bytes: u64,
     committed: u64,
     submitted: u64,
     is_full: bool,
@@ -125,10 +127,10 @@ impl LogBacklog {
 }
 
 impl Engine {
-    /// The size of all proposals so far.
+    /// Grows with each packet whose response waits for a commit.
     #[must_use]
     pub const fn proposed_bytes(&self) -> u64 {
-        self.durable.backlog.position
+        self.durable.backlog.position + self.durable.backlog.pubrec_bytes
     }
 
     /// Releases the bytes up to a completed proposal, and resumes publishers while there is room.

@@ -14,7 +14,7 @@ use super::retry::needs_retry;
 use super::{CommitLevel, Completion};
 use crate::budget::Load;
 use crate::codec::ReasonCode;
-use crate::connection::ConnectionSlot;
+use crate::connection::{ConnectionSlot, WINDOW_MIN};
 use crate::engine::durable::RaftAccess;
 use crate::engine::split_borrows::{Deliveries, Proposals};
 use crate::engine::trace::TracedDrop;
@@ -39,13 +39,14 @@ const DELIVERING_MAX: usize = 64;
 struct Stop;
 
 /// A message stays in the replicated queue and window until its acknowledgement is committed, which
-/// matters only once either of them fills.
+/// matters only once either of them fills. The state may know only a group member's first window.
 fn acknowledgement_level(
     usage: Option<(Load, u16)>,
     limits: &broker_config::Sessions,
 ) -> CommitLevel {
     let has_space = usage.is_some_and(|(queued, window)| {
-        queued.count <= u64::from(window / 2).min(u64::from(limits.queued_messages_max / 8))
+        queued.count
+            <= u64::from(window.min(WINDOW_MIN) / 2).min(u64::from(limits.queued_messages_max / 8))
             && queued.bytes <= limits.queued_bytes_max / 8
     });
     if has_space { CommitLevel::Eventually } else { CommitLevel::Later }
@@ -264,6 +265,7 @@ impl Proposals<'_> {
         let Some(seq) = self.sessions.seq_of(slot, packet_id) else { return false };
         if let Some(view) = self.sessions.get_mut(slot).and_then(|s| s.durable.as_mut()) {
             view.received.push(seq);
+            self.durable.backlog.pubrec_bytes += size_of_val(&seq) as u64;
             self.mark_for_flush(slot);
         }
         true
@@ -347,8 +349,9 @@ impl Proposals<'_> {
             let seqs = acknowledged.clone();
             let wait =
                 connection.map_or(Completion::Nothing, |id| Completion::Acknowledge(id, seqs));
-            let queued =
-                self.durable.store().and_then(|it| it.sessions().queued(session.client_id));
+            // Near a shared limit, publishers wait for acknowledgements.
+            let store = self.durable.store().filter(|it| !it.is_crowded());
+            let queued = store.and_then(|it| it.sessions().queued(session.client_id));
             let level = acknowledgement_level(queued.zip(window), &self.config.sessions);
             let operation = Operation::Acknowledge { session, seqs: acknowledged };
             self.durable.push_operation(&operation, wait, level);
@@ -408,7 +411,7 @@ impl Proposals<'_> {
             subscription_id: cursor.id,
             message: MessageForm::of(message),
         };
-        self.durable.push_operation(&operation, wait, CommitLevel::Committed);
+        self.durable.push_operation(&operation, wait, CommitLevel::AppliedHere);
     }
 }
 
