@@ -176,7 +176,12 @@ pub(super) struct Recovery {
 
 /// Reads every segment of the directory.
 pub(super) fn recover(directory: &DiskPath, synced: LogPosition) -> Result<Recovery, LogError> {
-    let sequences = list_segments(directory)?;
+    let mut sequences = list_segments(directory)?;
+    if let Some(&last) = sequences.last().filter(|last| **last > synced.0)
+        && remove_if_unused(directory, last)?
+    {
+        sequences.pop();
+    }
     let mut recovery = Recovery { synced, ..Recovery::default() };
     if sequences.last().copied().unwrap_or(0) < synced.0 {
         return Err(LogError::Missing {
@@ -203,6 +208,25 @@ pub(super) fn recover(directory: &DiskPath, synced: LogPosition) -> Result<Recov
     Ok(recovery)
 }
 
+/// Removes a segment whose rotation was interrupted. It lacks the hard state, and a batch number that
+/// would reveal a gap before it.
+fn remove_if_unused(directory: &DiskPath, sequence: u64) -> Result<bool, LogError> {
+    let segment = segment_path(directory, sequence);
+    let is_unused = segment.read().map(Bytes::from).is_ok_and(|content| {
+        is_empty_after_header(&content)
+            && !matches!(check_header(sequence, &content), Header::Newer { .. })
+    });
+    if is_unused {
+        let path = segment.path().to_owned();
+        tracing::warn!(path = %path.display(), "removing a log segment that was never used");
+        segment
+            .remove()
+            .and_then(|()| segment.sync_parent())
+            .map_err(|source| LogError::Io { path, source })?;
+    }
+    Ok(is_unused)
+}
+
 pub(super) fn list_segments(directory: &DiskPath) -> Result<Vec<u64>, LogError> {
     let failed = |source| LogError::Io { path: directory.path().to_owned(), source };
     let mut sequences: Vec<u64> =
@@ -224,13 +248,8 @@ fn read_segment(
         Err(error) if is_unreadable(&error) => return Err(LogError::Damaged { path, offset: 0 }),
         read => Bytes::from(read.map_err(failed)?),
     };
-    let is_new = is_last && sequence > recovery.synced.0;
     match check_header(sequence, &content) {
         Header::Whole => {}
-        Header::Unfinished if is_new && is_empty_after_header(&content) => {
-            tracing::warn!(path = %path.display(), "removing a log segment that was never used");
-            return segment.remove().map_err(failed);
-        }
         // The segment contains records, so its header was once complete.
         Header::Unfinished => return Err(LogError::Damaged { path, offset: 0 }),
         Header::Newer { version } => {

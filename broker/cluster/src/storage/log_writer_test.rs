@@ -8,7 +8,9 @@ use bytes::Bytes;
 
 use super::super::File;
 use super::super::log_record_format::{RecordKind, frame_at};
-use super::super::log_segment::SEGMENT_HEADER_BYTES;
+use super::super::log_segment::{
+    SEGMENT_HEADER_BYTES, create_segment, segment_bytes, segment_path,
+};
 use super::*;
 
 const DEADLINE: Duration = Duration::from_secs(20);
@@ -254,4 +256,22 @@ fn waiting_for_disk_space_is_excluded_from_sync_latency_and_free_space_is_still_
     let times = writer.stats().sync.snapshot();
     assert_eq!(times.count, 1);
     assert!(Duration::from_micros(times.sum_micros) < 3 * FULL_PAUSE, "{times:?}");
+}
+
+#[test]
+fn a_stale_segment_is_detected_although_a_crash_has_left_an_empty_one_after_it() {
+    let folder = tempfile::tempdir().unwrap();
+    let root = DiskPath::from(folder.path());
+    let log = root.join("log");
+    std::fs::create_dir(log.path()).unwrap();
+    let open = || LogWriter::open_checked(&log, Checkpoint::load(&root), false).map(|it| it.0);
+    let (writer, first) = (open().unwrap(), segment_path(&log, 1));
+    append(&writer, 0).recv().unwrap().unwrap();
+    let stale = first.read().unwrap();
+    append(&writer, 1).recv().unwrap().unwrap();
+    drop(writer);
+    create_segment(&log, 2, segment_bytes(&log), None).unwrap();
+    drop(open().unwrap());
+    std::fs::write(first.path(), stale).unwrap();
+    assert!(matches!(open(), Err(LogError::Damaged { .. })));
 }
