@@ -37,12 +37,9 @@ impl Policy {
     /// its session loses nothing meanwhile.
     ///
     /// Cost: a few hashes, and the compilation of a rule set unless one with the same ordered roles
-    /// is in use.
+    /// is in use or was compiled recently.
     pub fn authorizer(&self, username: Option<&str>, client_id: &str) -> Authorizer {
-        let authorizer = self.authorizer_of(username.map(Arc::from), client_id.into());
-        // The next retained or delayed message is often from the same client.
-        self.compiled.keep_cached(&authorizer);
-        authorizer
+        self.authorizer_of(username.map(Arc::from), client_id.into())
     }
 
     /// Like [`Self::authorizer`], but shares the name allocations with the caller.

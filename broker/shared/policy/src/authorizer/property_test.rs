@@ -267,6 +267,15 @@ fn equal_roles_share_one_rule_set_and_a_change_elsewhere_keeps_it() {
 }
 
 #[test]
+fn offline_sessions_with_equal_roles_share_one_compilation() {
+    let policy = policy_with(vec![acl_of(AclType::PublishClientSend, "a", true)], &["a", "b"]);
+    let rules_of = |user: &str| {
+        std::sync::Arc::downgrade(&policy.authorizer_of(Some(user.into()), "c".into()).rules)
+    };
+    assert!(rules_of("a").ptr_eq(&rules_of("b")));
+}
+
+#[test]
 fn unused_rule_sets_are_forgotten() {
     let mut policy = policy_with(Vec::new(), &["a"]);
     for number in 0..300 {

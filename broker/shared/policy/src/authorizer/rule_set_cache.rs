@@ -56,11 +56,10 @@ impl RuleSource {
 /// Unused entries are not evicted while the cache is smaller than this.
 const SWEEP_MIN: usize = 64;
 
-/// Maximum rule sets kept compiled for offline clients.
-const KEPT_MAX: usize = 16;
+/// This many recently compiled rule sets are kept, because offline sessions hold no reference.
+const KEPT_MAX: usize = SWEEP_MIN / 2;
 
-/// The rule sets in use, keyed by content so that derived policies share one cache. It holds only
-/// weak references, except through [`keep_cached`](Self::keep_cached).
+/// The rule sets in use, keyed by content so that derived policies share one cache.
 #[derive(Debug, Default)]
 pub(crate) struct RuleSetCache {
     inner: Mutex<Inner>,
@@ -88,20 +87,13 @@ impl RuleSetCache {
         let compiled = Arc::new(RuleSet::compile(key, source, default_access));
         let mut inner = self.inner.lock().unwrap_or_else(PoisonError::into_inner);
         inner.rule_sets.insert(key, Arc::downgrade(&compiled));
+        inner.kept.truncate(KEPT_MAX - 1);
+        inner.kept.push_front(Arc::clone(&compiled));
         if inner.rule_sets.len() > inner.sweep_at.max(SWEEP_MIN) {
             inner.rule_sets.retain(|_, rules| rules.strong_count() > 0);
             inner.sweep_at = inner.rule_sets.len() * 2;
         }
         compiled
-    }
-
-    /// Keeps an authorizer's rule set cached for a while if it has no other references.
-    pub(crate) fn keep_cached(&self, authorizer: &super::Authorizer) {
-        if Arc::strong_count(&authorizer.rules) == 1 {
-            let mut inner = self.inner.lock().unwrap_or_else(PoisonError::into_inner);
-            inner.kept.truncate(KEPT_MAX - 1);
-            inner.kept.push_front(Arc::clone(&authorizer.rules));
-        }
     }
 
     fn lookup(&self, key: &Digest) -> Option<Arc<RuleSet>> {
