@@ -130,6 +130,8 @@ pub enum Feature {
     FleetRounds,
     /// A subscription's retained message is queued although another connection has resumed the session.
     LateRetainedCopies,
+    /// Broadcasts and bulk cleanups advance in batches of half the size, so publishers wait less.
+    ShortBatches,
 }
 
 impl Feature {
@@ -177,7 +179,8 @@ impl Feature {
             | Self::Dormancy
             | Self::ReliableLinks
             | Self::FleetRounds
-            | Self::LateRetainedCopies => 10,
+            | Self::LateRetainedCopies
+            | Self::ShortBatches => 10,
         }
     }
 

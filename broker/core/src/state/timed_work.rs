@@ -14,7 +14,8 @@ impl Applier<'_> {
         self.store.streams().trim(self.now);
         let has_both =
             !self.bookkeeping.broadcasts.is_empty() && !self.bookkeeping.cleanups.is_empty();
-        let share = self.store.batch_budget() / (1 + u64::from(has_both));
+        let is_short = self.store.has_feature(Feature::ShortBatches);
+        let share = self.store.batch_budget() >> (u8::from(has_both) + u8::from(is_short));
         self.advance_broadcasts(share);
         self.advance_cleanup(share);
         self.bookkeeping.keys.expire(self.now, super::idempotency::REMOVED_BY_EXPIRE);

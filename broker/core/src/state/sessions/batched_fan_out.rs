@@ -13,8 +13,9 @@ use super::bulk_cleanup::Cursor;
 use super::is_indexed;
 use super::queue_ledger::QueueLedger;
 use super::record::SessionRecord;
-use super::shard::{EnqueueCount, Incoming, active_entry, delivery_options};
+use super::shard::{EnqueueCount, Incoming, active_entry, delivery_options, enqueue_entry};
 use super::subscription_index::IndexEntry;
+use super::table::Slot;
 use crate::budget::{Budget, Load, Reserve};
 use crate::cluster_state::Feature;
 use crate::codec::packet::SubscriptionOptions;
@@ -231,16 +232,17 @@ impl Applier<'_> {
         if all.is_empty() {
             return;
         }
-        let Some(key) =
-            self.store.sessions.shard(client_id).get(client_id).map(|it| it.client_id.clone())
-        else {
+        let shard = self.store.sessions.shard(client_id);
+        let Some((slot, record)) = shard.slot_of(client_id).zip(shard.get(client_id)) else {
             return;
         };
+        let key = record.client_id.clone();
+        drop(shard);
         let owed = all.first_pending(&key)..all.waiting.len();
         if !owed.is_empty() {
             all.served.set(&key, all.last);
         }
-        owed.for_each(|at| self.deliver_broadcast(at, std::slice::from_ref(&key)));
+        owed.for_each(|at| self.deliver_broadcast(at, shard_of(client_id), &[slot]));
     }
 
     /// Distributes broadcasts within the `work` budget.
@@ -254,20 +256,23 @@ impl Applier<'_> {
                 (end - self.bookkeeping.work.total).div_ceil(LOOK + MESSAGE).min(PORTION) as usize;
             let shard = self.store.sessions.shard_at(cursor.shard);
             let (topic, among) = (oldest.message.topic(), (cursor.shard, &shard.table));
-            let slots = self.store.sessions.read_index().receivers(
+            let mut slots = self.store.sessions.read_index().receivers(
                 topic,
                 among,
                 cursor.last_visited(),
                 count,
             );
-            let records = slots.iter().filter_map(|slot| shard.table.at(*slot));
-            let copies = records.clone().map(|it| copy_cost(it)).sum::<u64>();
-            let mut keys: Vec<SessionKey> = records.map(|it| it.client_id.clone()).collect();
+            let record = |slot: &Slot| shard.table.at(*slot);
+            let copies = slots.iter().filter_map(record).map(|it| copy_cost(it)).sum::<u64>();
+            let last = slots.last().and_then(record).map(|it| it.client_id.clone());
+            let (number, visited) = (cursor.shard, slots.len());
+            slots.retain(|slot| {
+                let had = record(slot).and_then(|it| served.value(&it.client_id));
+                had.is_none_or(|had| *had < oldest.number)
+            });
             drop(shard);
-            let last = keys.last().cloned();
-            keys.retain(|key| served.value(key).is_none_or(|had| *had < oldest.number));
-            self.bookkeeping.work.total += copies + (slots.len() - keys.len()) as u64 * MESSAGE;
-            self.deliver_broadcast(0, &keys);
+            self.bookkeeping.work.total += copies + (visited - slots.len()) as u64 * MESSAGE;
+            self.deliver_broadcast(0, number, &slots);
             self.bookkeeping.broadcasts.cursor.advance(last);
             if self.bookkeeping.broadcasts.cursor.shard == SHARDS {
                 self.end_broadcast(0);
@@ -275,9 +280,9 @@ impl Applier<'_> {
         }
     }
 
-    /// Delivers the broadcast at index `at` to the matching sessions in `keys`.
-    fn deliver_broadcast(&mut self, at: usize, keys: &[SessionKey]) {
-        self.bookkeeping.work.total += keys.len() as u64 * LOOK;
+    /// Delivers the broadcast at index `at` to those of a shard's sessions that match it.
+    fn deliver_broadcast(&mut self, at: usize, shard: usize, slots: &[Slot]) {
+        self.bookkeeping.work.total += slots.len() as u64 * LOOK;
         let (limits, access) = (self.with_budget(self.batch_limits, 0), self.access());
         let Bookkeeping { broadcasts: all, queues, .. } = &mut *self.bookkeeping;
         let one = &mut all.waiting[at];
@@ -290,13 +295,15 @@ impl Applier<'_> {
             ..Incoming::addressed(&message, &limits, self.context.log_index, self.now)
         };
         let mut kept = EnqueueCount::default();
-        for key in keys {
-            let mut shard = self.store.sessions.shard(key.as_str());
-            let record = shard.get_mut(key.as_str());
-            if let Some(entry) = record.and_then(|it| active_entry(it, &incoming, access)) {
-                kept.add(shard.enqueue(key.as_str(), entry, &incoming, queues, &mut self.applied));
+        let mut shard = self.store.sessions.shard_at(shard);
+        for slot in slots {
+            if let Some(record) = shard.table.at_mut(*slot)
+                && let Some(entry) = active_entry(record, &incoming, access)
+            {
+                enqueue_entry(record, entry, &incoming, &mut kept, queues, &mut self.applied);
             }
         }
+        drop(shard);
         let settled = one.owed.min(kept.sessions + kept.full);
         one.owed -= settled;
         all.owed_bytes -= settled * one.message.bytes() as u64;
@@ -353,15 +360,17 @@ mod tests {
 
     #[test]
     fn a_broadcast_is_fanned_out_in_slices_and_ahead_of_later_messages() {
-        let mut machine = fleet(FEATURE_LEVEL_MAX);
-        assert_eq!(machine.publish("all/x", "first", QOS), OperationOutcome::Done);
-        assert_eq!(machine.store.totals().messages, 0);
-        machine.publish("d7", "second", QOS);
-        assert_eq!(machine.payloads("d7"), ["first", "second"]);
-        let steps = steps(&mut machine);
-        assert_eq!((steps.iter().max(), steps.iter().sum()), (Some(&4), 29));
-        assert_eq!(machine.payloads("d7"), ["first", "second"]);
-        assert_eq!(machine.payloads("d8"), ["first"]);
+        for (level, slice) in [(9, 4), (FEATURE_LEVEL_MAX, 2)] {
+            let mut machine = fleet(level);
+            assert_eq!(machine.publish("all/x", "first", QOS), OperationOutcome::Done);
+            assert_eq!(machine.store.totals().messages, 0);
+            machine.publish("d7", "second", QOS);
+            assert_eq!(machine.payloads("d7"), ["first", "second"]);
+            let steps = steps(&mut machine);
+            assert_eq!((steps.iter().max(), steps.iter().sum()), (Some(&slice), 29));
+            assert_eq!(machine.payloads("d7"), ["first", "second"]);
+            assert_eq!(machine.payloads("d8"), ["first"]);
+        }
     }
 
     #[test]

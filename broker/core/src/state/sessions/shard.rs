@@ -264,7 +264,7 @@ impl Shard {
     }
 }
 
-fn enqueue_entry(
+pub(super) fn enqueue_entry(
     record: &mut SessionRecord,
     mut entry: Entry,
     incoming: &Incoming<'_>,
