@@ -1,6 +1,7 @@
 //! `mqtt-bench compare`: runs the same workloads against Dunlin and Mosquitto.
 
 pub(crate) mod broker;
+mod limits;
 mod measure;
 mod row;
 pub(crate) mod same_config;
@@ -74,6 +75,9 @@ pub struct CompareArgs {
     /// Number of devices that resume their sessions.
     #[arg(long, default_value_t = 10_000, value_parser = clap::value_parser!(u32).range(1..))]
     devices: u32,
+    /// Fail if a regression limit is exceeded.
+    #[arg(long)]
+    strict: bool,
     /// text prints Markdown tables, json one object at the end.
     #[arg(long, short = 'o', value_enum, default_value = "text")]
     output: Format,
@@ -129,7 +133,7 @@ struct Comparison {
 /// `mqtt-bench compare`.
 ///
 /// # Errors
-/// The arguments are invalid, or the benchmark fails.
+/// The arguments are invalid, the benchmark fails, or a limit is exceeded with `--strict`.
 pub fn main(args: &CompareArgs) -> Result<()> {
     let (rows, effort, programs) = (args.rows()?, args.effort()?, args.programs()?);
     let mosquitto = broker::mosquitto_version(&programs);
@@ -144,6 +148,8 @@ pub fn main(args: &CompareArgs) -> Result<()> {
     if !prints {
         println!("{}", serde_json::to_string_pretty(&comparison.results)?);
     }
+    let exceeded = limits::exceeded(&comparison.results);
+    ensure!(!args.strict || exceeded.is_empty(), "{}", exceeded.join("\n"));
     Ok(())
 }
 
@@ -184,7 +190,7 @@ impl Comparison {
             self.with_brokers(|this, brokers| {
                 for (row, load) in load {
                     let figures = measure::load(load, brokers, &this.effort)?;
-                    let measured = measured(row, load.bar, figures)?;
+                    let measured = measured(row, figures)?;
                     this.line(&table::load_row(&measured));
                     this.results.load.push(measured);
                 }
@@ -209,7 +215,7 @@ impl Comparison {
         }
         self.with_brokers(|this, brokers| {
             let figures = brokers.iter().map(|broker| measure::idle(connections, broker));
-            let measured = measured(row, None, figures.collect::<Result<_>>()?)?;
+            let measured = measured(row, figures.collect::<Result<_>>()?)?;
             this.line(&table::idle_row(&measured));
             this.results.idle.push(measured);
             Ok(())
@@ -223,7 +229,7 @@ impl Comparison {
         self.with_brokers(|this, brokers| {
             let effort = this.effort;
             let figures = brokers.iter().map(|broker| measure::subscribe(filters, broker, &effort));
-            let measured = measured(row, None, figures.collect::<Result<_>>()?)?;
+            let measured = measured(row, figures.collect::<Result<_>>()?)?;
             this.line(&table::subscribe_row(&measured));
             this.results.subscribe.push(measured);
             Ok(())
@@ -238,7 +244,7 @@ impl Comparison {
         let brokers =
             same_config::start(&self.programs, dir.path(), self.with_mosquitto, is_durable)?;
         let figures = same_config::returning(self.effort.devices, &brokers, self.effort.rounds)?;
-        let measured = measured(row, None, figures)?;
+        let measured = measured(row, figures)?;
         self.line(&table::returning_row(&measured));
         self.results.returning.push(measured);
         Ok(())
@@ -249,7 +255,7 @@ impl Comparison {
         let dir = tempfile::tempdir().context("cannot create a temporary directory")?;
         let brokers = same_config::start(&self.programs, dir.path(), self.with_mosquitto, true)?;
         let figures = brokers.iter().map(|broker| same_config::at_rest(self.effort.rest, broker));
-        let measured = measured(row, None, figures.collect::<Result<_>>()?)?;
+        let measured = measured(row, figures.collect::<Result<_>>()?)?;
         self.line(&table::at_rest_row(&measured));
         self.results.idle_broker = Some(measured);
         Ok(())
@@ -275,8 +281,8 @@ impl Comparison {
     }
 }
 
-fn measured<F>(row: &Row, bar: Option<f64>, figures: Vec<F>) -> Result<Measured<F>> {
+fn measured<F>(row: &Row, figures: Vec<F>) -> Result<Measured<F>> {
     let mut figures = figures.into_iter();
     let dunlin = figures.next().context("no broker was measured")?;
-    Ok(Measured { name: row.name(), title: row.title(), bar, dunlin, mosquitto: figures.next() })
+    Ok(Measured { name: row.name(), title: row.title(), dunlin, mosquitto: figures.next() })
 }

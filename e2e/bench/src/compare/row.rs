@@ -1,4 +1,4 @@
-//! The comparison's named workloads, each with Dunlin's performance target. Pure.
+//! The comparison's named workloads. Pure.
 
 use std::time::Duration;
 
@@ -17,8 +17,6 @@ pub(super) struct LoadRow {
     pub(super) is_tls: bool,
     /// Whether subscribers use persistent sessions.
     pub(super) is_durable: bool,
-    /// Target CPU-microseconds per delivered message.
-    pub(super) bar: Option<f64>,
 }
 
 /// One line of a table.
@@ -39,29 +37,10 @@ pub(super) enum Row {
     IdleBroker,
 }
 
-/// Target KB per idle connection.
-pub(super) const IDLE_KILOBYTES_BAR: f64 = 1.5;
-/// Target CPU-microseconds per opened connection.
-pub(super) const OPENED_MICROS_BAR: f64 = 40.0;
-
-/// Target CPU-microseconds per reconnect.
-pub(super) const RETURNING_MICROS_BAR: f64 = 100.0;
-/// Target reconnects per second.
-pub(super) const RETURNING_PER_SECOND_BAR: f64 = 10_000.0;
-/// Target private memory of an idle broker, in MB.
-pub(super) const IDLE_MEGABYTES_BAR: f64 = 6.0;
-/// Target CPU usage of an idle broker, in percent of a core.
-pub(super) const IDLE_PERCENT_BAR: f64 = 0.1;
-
-/// Topologies, and their targets at 64 bytes by QoS.
-const TOPOLOGIES: [(Topology, usize, usize, [f64; 3]); 3] = [
-    (Topology::Pairs, 10, 10, [0.65, 0.85, 1.3]),
-    (Topology::FanIn, 20, 1, [0.6, 0.75, 1.3]),
-    (Topology::FanOut, 1, 50, [0.18, 0.45, 0.7]),
-];
+/// Topologies, with their publishers and subscribers.
+const TOPOLOGIES: [(Topology, usize, usize); 3] =
+    [(Topology::Pairs, 10, 10), (Topology::FanIn, 20, 1), (Topology::FanOut, 1, 50)];
 const PAYLOADS: [usize; 2] = [64, 1024];
-/// The payload size that the targets apply to.
-const BAR_PAYLOAD: usize = 64;
 
 impl LoadRow {
     pub(super) fn plan(&self) -> Result<Plan> {
@@ -116,7 +95,7 @@ impl Row {
 }
 
 fn load_rows() -> impl Iterator<Item = LoadRow> {
-    let plain = TOPOLOGIES.into_iter().flat_map(|(topology, publishers, subscribers, bars)| {
+    let plain = TOPOLOGIES.into_iter().flat_map(|(topology, publishers, subscribers)| {
         PAYLOADS.into_iter().flat_map(move |payload_bytes| {
             (0..3u8).map(move |qos| LoadRow {
                 topology,
@@ -126,7 +105,6 @@ fn load_rows() -> impl Iterator<Item = LoadRow> {
                 payload_bytes,
                 is_tls: false,
                 is_durable: false,
-                bar: (payload_bytes == BAR_PAYLOAD).then_some(bars[usize::from(qos)]),
             })
         })
     });
@@ -135,10 +113,9 @@ fn load_rows() -> impl Iterator<Item = LoadRow> {
         publishers: 10,
         subscribers: 10,
         qos,
-        payload_bytes: BAR_PAYLOAD,
+        payload_bytes: 64,
         is_tls: true,
         is_durable: false,
-        bar: None,
     });
     let durable = [(1, 64), (1, 512), (2, 64)].map(|(qos, payload_bytes)| LoadRow {
         topology: Topology::Pairs,
@@ -148,7 +125,6 @@ fn load_rows() -> impl Iterator<Item = LoadRow> {
         payload_bytes,
         is_tls: false,
         is_durable: true,
-        bar: None,
     });
     plain.chain(tls).chain(durable)
 }
@@ -218,8 +194,6 @@ mod tests {
         assert_eq!(all.len(), 30);
         for load in load_rows() {
             load.plan().unwrap();
-            let has_bar = load.payload_bytes == 64 && !load.is_tls && !load.is_durable;
-            assert_eq!(load.bar.is_some(), has_bar, "{load:?}");
         }
     }
 

@@ -5,10 +5,6 @@ use std::fmt::Write as _;
 use serde::Serialize;
 
 use super::measure::{IdleFigures, LoadFigures, SubscribeFigures};
-use super::row::{
-    IDLE_KILOBYTES_BAR, IDLE_MEGABYTES_BAR, IDLE_PERCENT_BAR, OPENED_MICROS_BAR,
-    RETURNING_MICROS_BAR, RETURNING_PER_SECOND_BAR,
-};
 use crate::idle_usage::IdleUsage;
 use crate::reconnect;
 use crate::tally::Latency;
@@ -19,7 +15,6 @@ pub(super) struct Measured<F> {
     pub(super) name: String,
     #[serde(skip)]
     pub(super) title: String,
-    pub(super) bar: Option<f64>,
     pub(super) dunlin: F,
     pub(super) mosquitto: Option<F>,
 }
@@ -35,12 +30,12 @@ pub(super) struct Results {
 }
 
 /// The heading of the workload table.
-pub(super) const LOAD_HEAD: &str = "| CPU-us per delivered message | Dunlin | Mosquitto | ratio | target | msg/s Dunlin | Mosquitto | p50 / p99 / p999 us Dunlin | Mosquitto |
-|---|---:|---:|---:|---:|---:|---:|---:|---:|";
+pub(super) const LOAD_HEAD: &str = "| CPU-us per delivered message | Dunlin | Mosquitto | ratio | msg/s Dunlin | Mosquitto | p50 / p99 / p999 us Dunlin | Mosquitto |
+|---|---:|---:|---:|---:|---:|---:|---:|";
 
 /// The heading of the idle connection table.
-pub(super) const IDLE_HEAD: &str = "| idle | KB per connection: Dunlin | Mosquitto | target | CPU-us per connect: Dunlin | Mosquitto | ratio | target | connects/s Dunlin | Mosquitto |
-|---|---:|---:|---:|---:|---:|---:|---:|---:|---:|";
+pub(super) const IDLE_HEAD: &str = "| idle | KB per connection: Dunlin | Mosquitto | CPU-us per connect: Dunlin | Mosquitto | ratio | connects/s Dunlin | Mosquitto |
+|---|---:|---:|---:|---:|---:|---:|---:|";
 
 /// The heading of the subscription table.
 pub(super) const SUBSCRIBE_HEAD: &str = "\
@@ -48,12 +43,12 @@ pub(super) const SUBSCRIBE_HEAD: &str = "\
 |---|---:|---:|---:|---:|---:|---:|---:|---:|---:|";
 
 /// The table heading for reconnecting devices.
-pub(super) const RETURNING_HEAD: &str = "| reconnecting devices | CPU-us each: Dunlin | Mosquitto | ratio | target | devices/s Dunlin | Mosquitto | target | generator CPU-us |
-|---|---:|---:|---:|---:|---:|---:|---:|---:|";
+pub(super) const RETURNING_HEAD: &str = "| reconnecting devices | CPU-us each: Dunlin | Mosquitto | ratio | devices/s Dunlin | Mosquitto | generator CPU-us |
+|---|---:|---:|---:|---:|---:|---:|";
 
 /// The heading of the idle broker table.
-pub(super) const AT_REST_HEAD: &str = "| idle broker | private MB (of which anonymous): Dunlin | Mosquitto | target | % of a core: Dunlin | Mosquitto | target | threads: Dunlin | Mosquitto | wake-ups/s: Dunlin | Mosquitto |
-|---|---:|---:|---:|---:|---:|---:|---:|---:|---:|---:|";
+pub(super) const AT_REST_HEAD: &str = "| idle broker | private MB (of which anonymous): Dunlin | Mosquitto | % of a core: Dunlin | Mosquitto | threads: Dunlin | Mosquitto | wake-ups/s: Dunlin | Mosquitto |
+|---|---:|---:|---:|---:|---:|---:|---:|---:|";
 
 /// Formats a result of a broker that may have been skipped.
 fn cell<F>(figures: Option<&F>, show: impl Fn(&F) -> String) -> String {
@@ -80,12 +75,11 @@ fn quantiles(latency: &Latency) -> String {
 pub(super) fn load_row(row: &Measured<LoadFigures>) -> String {
     let (dunlin, mosquitto) = (&row.dunlin, row.mosquitto.as_ref());
     let mut text = format!(
-        "| {} | {:.2} | {} | {} | {} | {:.0} | {} | {} | {} |",
+        "| {} | {:.2} | {} | {} | {:.0} | {} | {} | {} |",
         row.title,
         dunlin.cpu_micros_per_message,
         cell(mosquitto, |m| format!("{:.2}", m.cpu_micros_per_message)),
         ratio(dunlin.cpu_micros_per_message, mosquitto.map(|m| m.cpu_micros_per_message)),
-        cell(row.bar.as_ref(), |bar| format!("{bar:.2}")),
         dunlin.messages_per_second,
         cell(mosquitto, |m| format!("{:.0}", m.messages_per_second)),
         quantiles(&dunlin.latency_micros),
@@ -102,7 +96,7 @@ pub(super) fn load_row(row: &Measured<LoadFigures>) -> String {
 pub(super) fn idle_row(row: &Measured<IdleFigures>) -> String {
     let (dunlin, mosquitto) = (&row.dunlin, row.mosquitto.as_ref());
     format!(
-        "| {} | {:.2} | {} | {IDLE_KILOBYTES_BAR} | {:.1} | {} | {} | {OPENED_MICROS_BAR} | {:.0} | {} |",
+        "| {} | {:.2} | {} | {:.1} | {} | {} | {:.0} | {} |",
         row.title,
         dunlin.bytes_per_connection / 1000.0,
         cell(mosquitto, |m| format!("{:.2}", m.bytes_per_connection / 1000.0)),
@@ -139,7 +133,7 @@ pub(super) fn returning_row(row: &Measured<reconnect::Report>) -> String {
     let (dunlin, mosquitto) = (&row.dunlin, row.mosquitto.as_ref());
     let micros = |r: &reconnect::Report| r.cpu_micros_per_device.unwrap_or_default();
     format!(
-        "| {} | {:.1} | {} | {} | {RETURNING_MICROS_BAR} | {:.0} | {} | {RETURNING_PER_SECOND_BAR} | {:.1} |",
+        "| {} | {:.1} | {} | {} | {:.0} | {} | {:.1} |",
         row.title,
         micros(dunlin),
         cell(mosquitto, |m| format!("{:.1}", micros(m))),
@@ -158,7 +152,7 @@ pub(super) fn at_rest_row(row: &Measured<IdleUsage>) -> String {
         format!("{all:.1} ({in_no_file:.1})")
     };
     format!(
-        "| {} | {} | {} | {IDLE_MEGABYTES_BAR} | {:.3} | {} | {IDLE_PERCENT_BAR} | {} | {} | {:.1} | {} |",
+        "| {} | {} | {} | {:.3} | {} | {} | {} | {:.1} | {} |",
         row.title,
         megabytes(dunlin),
         cell(mosquitto, megabytes),
@@ -190,18 +184,17 @@ mod tests {
         let mut row = Measured {
             name: "pairs-qos0-64".into(),
             title: "10:10, QoS 0, 64 B".into(),
-            bar: Some(0.65),
             dunlin: figures(0.6, 0),
             mosquitto: Some(figures(8.4, 2)),
         };
         assert_eq!(
             load_row(&row),
-            "| 10:10, QoS 0, 64 B | 0.60 | 8.40 | 1/14.0 | 0.65 | 1234 | 1234 | 40 / 100 / 812 | 40 / 100 / 812 | \
+            "| 10:10, QoS 0, 64 B | 0.60 | 8.40 | 1/14.0 | 1234 | 1234 | 40 / 100 / 812 | 40 / 100 / 812 | \
              **Mosquitto lost 2**"
         );
         row.mosquitto = None;
         let text = load_row(&row);
-        assert!(text.contains("| 0.60 | - | - | 0.65 |"), "{text}");
+        assert!(text.contains("| 0.60 | - | - | 1234 |"), "{text}");
         assert_eq!(
             text.matches('|').count(),
             LOAD_HEAD.lines().nth(1).unwrap().matches('|').count()
@@ -226,14 +219,10 @@ mod tests {
         let row = Measured {
             name: String::new(),
             title: "t".into(),
-            bar: None,
             dunlin: idle.clone(),
             mosquitto: Some(idle),
         };
-        assert_eq!(
-            idle_row(&row),
-            "| t | 1.50 | 1.50 | 1.5 | 30.0 | 30.0 | 1/1.0 | 40 | 9000 | 9000 |"
-        );
+        assert_eq!(idle_row(&row), "| t | 1.50 | 1.50 | 30.0 | 30.0 | 1/1.0 | 9000 | 9000 |");
         let cells = |text: &str| text.matches('|').count();
         assert_eq!(cells(&idle_row(&row)), cells(IDLE_HEAD.lines().nth(1).unwrap()));
         let subscribe = SubscribeFigures {
@@ -242,20 +231,15 @@ mod tests {
             subscriptions_per_second: 1e5,
             cpu_micros_per_message: [0.6, 0.7],
         };
-        let row = Measured {
-            name: String::new(),
-            title: "t".into(),
-            bar: None,
-            dunlin: subscribe,
-            mosquitto: None,
-        };
+        let row =
+            Measured { name: String::new(), title: "t".into(), dunlin: subscribe, mosquitto: None };
         let text = subscribe_row(&row);
         assert!(text.contains("| 0.60 -> 0.70 | - |"), "{text}");
         assert_eq!(cells(&text), cells(SUBSCRIBE_HEAD.lines().nth(1).unwrap()));
     }
 
     fn row<F>(title: &str, dunlin: F, mosquitto: Option<F>) -> Measured<F> {
-        Measured { name: String::new(), title: title.into(), bar: None, dunlin, mosquitto }
+        Measured { name: String::new(), title: title.into(), dunlin, mosquitto }
     }
 
     #[test]
@@ -268,7 +252,7 @@ mod tests {
             generator_cpu_micros_per_device: 40.0,
         };
         let text = returning_row(&row("t", report(211.0, 1e3), Some(report(77.0, 9e3))));
-        assert_eq!(text, "| t | 211.0 | 77.0 | 2.7 | 100 | 1000 | 9000 | 10000 | 40.0 |");
+        assert_eq!(text, "| t | 211.0 | 77.0 | 2.7 | 1000 | 9000 | 40.0 |");
         assert_eq!(cells(&text), cells(RETURNING_HEAD.lines().nth(1).unwrap()));
         let rest = IdleUsage {
             private_bytes: 5_600_000,
@@ -278,7 +262,7 @@ mod tests {
             wakes_per_second: 3.0,
         };
         let text = at_rest_row(&row("t", rest, None));
-        assert_eq!(text, "| t | 5.6 (2.0) | - | 6 | 0.042 | - | 0.1 | 4 | - | 3.0 | - |");
+        assert_eq!(text, "| t | 5.6 (2.0) | - | 0.042 | - | 4 | - | 3.0 | - |");
         assert_eq!(cells(&text), cells(AT_REST_HEAD.lines().nth(1).unwrap()));
     }
 }

@@ -22,7 +22,7 @@ const ACLS: &str = "pattern readwrite devices/%c/#\nuser backend\ntopic readwrit
 pub(super) enum Kind {
     /// One Dunlin broker, with Mosquitto's configuration file.
     One,
-    /// A cluster of three Dunlin brokers. It has no rows with per-device ACLs.
+    /// Three Dunlin brokers with one worker each, like default pods. No rows have per-device ACLs.
     Three,
     /// Mosquitto, which does not sync messages to disk.
     Mosquitto,
@@ -73,7 +73,7 @@ impl Servers {
     fn cluster(program: &Path, row: &Row, dir: &Path) -> Result<Self> {
         let (program, places) = (program.to_owned(), loopback(CLUSTER_BROKERS, dir));
         let brokers =
-            Brokers::start(&ClusterSettings { program, dir: dir.to_owned(), places, workers: 0 })?;
+            Brokers::start(&ClusterSettings { program, dir: dir.to_owned(), places, workers: 1 })?;
         let targets = (0..CLUSTER_BROKERS).map(|it| brokers.target(it, row.is_tls, Version::V311));
         Ok(Self {
             targets: targets.collect::<Result<_>>()?,
