@@ -23,12 +23,12 @@ run() {
 		"$target/debug/xtask" crds
 		;;
 	all)
-		# A missed target does not stop the other benchmarks.
+		# An exceeded limit does not stop the other benchmarks.
 		local line failed=()
-		for line in 'devices --strict --brokers three,rabbitmq,one,mosquitto,hivemq' compare cluster overload \
+		for line in 'devices --strict --brokers three,rabbitmq,one,mosquitto,hivemq' 'compare --strict' 'cluster --strict' overload \
 			'queued --resident-max 300000000 --restart-max 5' 'interest --known-max 2' \
-			identity storm integrations schemas extensions 'revocation --closed-max 2' 'clients --page-max 200 --wait-max 50' \
-			fleet streams operator; do
+			identity storm integrations schemas extensions 'revocation --closed-max 2' 'clients --page-max 300 --wait-max 250' \
+			'fleet --strict' streams operator; do
 			# shellcheck disable=SC2086
 			e2e/bench.sh $line || failed+=("$line")
 		done

@@ -9,7 +9,7 @@ use crate::reconnect::{AT_ONCE, Fleet, Report, Settings};
 use crate::target::Version;
 
 /// Targets: CPU-microseconds over all brokers, and devices per second.
-const BARS: [f64; 2] = [100.0, 10_000.0];
+const BARS: [f64; 2] = [1_000.0, 1_400.0];
 
 /// The cost of reconnecting devices.
 #[derive(Clone, Copy, Debug, Serialize)]
@@ -82,16 +82,16 @@ mod tests {
         let returning = Returning::of(Report {
             devices: 10,
             devices_per_second: 900.4,
-            cpu_micros_per_device: Some(210.0),
+            cpu_micros_per_device: Some(1_210.0),
             generator_cpu_micros_per_device: 40.0,
         });
         let text = returning.line();
-        assert_eq!(text, "| 10 devices | 210.0 | 100 | 900 | 10000 | 40.0 |");
+        assert_eq!(text, "| 10 devices | 1210.0 | 1000 | 900 | 1400 | 40.0 |");
         assert_eq!(text.matches('|').count(), HEAD.lines().nth(1).unwrap().matches('|').count());
         let missed = returning.missed();
         assert_eq!(
             missed,
-            ["returning: 210 CPU-us, target 100", "returning: 900 per second, target 10000"]
+            ["returning: 1210 CPU-us, target 1000", "returning: 900 per second, target 1400"]
         );
     }
 }

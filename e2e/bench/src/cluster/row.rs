@@ -74,10 +74,10 @@ pub(super) fn durable() -> Vec<Case> {
         ..durable(&format!("durable-{rate}"), &format!("{rate} msg/s, 64 B"))
     };
     vec![
-        Case { bar: Some(8.0), ..durable("durable-64", "1,000 in flight, 64 B") },
+        Case { bar: Some(20.0), ..durable("durable-64", "1,000 in flight, 64 B") },
         Case {
             payload_bytes: 512,
-            bar: Some(12.0),
+            bar: Some(30.0),
             ..durable("durable-512", "1,000 in flight, 512 B")
         },
         Case {

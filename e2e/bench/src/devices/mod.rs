@@ -25,12 +25,10 @@ use row::{Pace, ROWS, Row};
 use servers::{Kind, Servers};
 
 /// The p99 latency that the highest rate must keep.
-const LATENCY_MAX: Duration = Duration::from_millis(50);
+const P99_MILLIS_MAX: f64 = 50.0;
 /// The search for that rate begins here, and doubles it at most this often.
 const FIRST_RATE: u32 = 1_250;
 const DOUBLINGS_MAX: u32 = 10;
-/// Then it narrows the range this often.
-const BISECTIONS: u32 = 3;
 
 const COLUMNS: [&str; 10] = [
     "Row",
@@ -138,7 +136,7 @@ fn run_round(
             Pace::Fixed(rate) => Some(rate),
             Pace::Highest => {
                 generator.run(FIRST_RATE, kind.warm_up().max(length / 3)).await?;
-                Some(highest_rate(&mut generator, length / 3).await?)
+                return highest_rate(&mut generator, pids, length).await;
             }
             Pace::Reconnect => None,
         };
@@ -148,7 +146,7 @@ fn run_round(
             None => generator.reconnect().await,
         };
         let warm_at = Instant::now() + kind.warm_up();
-        while Instant::now() < warm_at && row.pace != Pace::Highest {
+        while Instant::now() < warm_at {
             run(length / 3).await?;
         }
         // Counting slows the brokers down, so it happens while they warm up.
@@ -156,42 +154,60 @@ fn run_round(
         let warming = run(length / 3).await;
         let calls = calls.and_then(SystemCalls::count).map_or(f64::NAN, |count| count as f64);
         let calls = calls / warming?.latencies.len() as f64;
-        let (before, began) = (Cost::of(pids)?, Instant::now());
-        let deliveries = run(length).await?;
-        let (cost, count) = (Cost::of(pids)?.since(before), deliveries.latencies.len() as f64);
-        let millis = |percent| {
-            percentile(&deliveries, percent).map_or(f64::NAN, |it| it.as_secs_f64() * 1e3)
-        };
-        Ok([
-            rate.map_or_else(|| count * 1e3 / millis(100), f64::from),
-            cost.cpu.div_duration_f64(began.elapsed()),
-            cost.cpu.as_secs_f64() * 1e6 / count,
-            calls,
-            cost.wake_ups as f64 / count,
-            millis(50),
-            millis(99),
-            deliveries.missing as f64,
-        ])
+        measure(pids, rate, calls, run(length)).await
     })
 }
 
-fn percentile(deliveries: &Deliveries, percent: usize) -> Option<&Duration> {
-    deliveries.latencies.get(deliveries.latencies.len().checked_sub(1)? * percent / 100)
+/// Measures one run at `rate`, or one reconnect of all devices.
+async fn measure(
+    pids: &[u32],
+    rate: Option<u32>,
+    calls: f64,
+    run: impl Future<Output = Result<Deliveries>>,
+) -> Result<Figures> {
+    let (before, began) = (Cost::of(pids)?, Instant::now());
+    let Deliveries { latencies, missing } = run.await?;
+    let (cost, count) = (Cost::of(pids)?.since(before), latencies.len());
+    let millis = |percent: usize| {
+        let latency = latencies.get(count.saturating_sub(1) * percent / 100);
+        latency.map_or(f64::NAN, |it| it.as_secs_f64() * 1e3)
+    };
+    Ok([
+        rate.map_or_else(|| count as f64 * 1e3 / millis(100), f64::from),
+        cost.cpu.div_duration_f64(began.elapsed()),
+        cost.cpu.as_secs_f64() * 1e6 / count as f64,
+        calls,
+        cost.wake_ups as f64 / count as f64,
+        millis(50),
+        millis(99),
+        missing as f64,
+    ])
 }
 
-/// Searches for the highest rate at which every message arrives, and p99 is within the limit.
-async fn highest_rate(generator: &mut Generator<'_>, length: Duration) -> Result<u32> {
-    let mut holds = async |rate| {
-        let deliveries = generator.run(rate, length).await?;
-        anyhow::Ok(deliveries.missing == 0 && percentile(&deliveries, 99) < Some(&LATENCY_MAX))
+/// Measures the highest rate at which every message arrives, and p99 is within the limit.
+///
+/// Short probes find a rate that is too high. It is then lowered until a whole round holds.
+async fn highest_rate(
+    generator: &mut Generator<'_>,
+    pids: &[u32],
+    length: Duration,
+) -> Result<Figures> {
+    let mut attempt = async |rate, length| {
+        let figures = measure(pids, Some(rate), f64::NAN, generator.run(rate, length)).await?;
+        let [.., p99, missing] = figures;
+        anyhow::Ok((missing == 0.0 && p99 < P99_MILLIS_MAX).then_some(figures))
     };
-    let (mut low, mut high) = (1, FIRST_RATE);
-    while high < FIRST_RATE << DOUBLINGS_MAX && holds(high).await? {
-        (low, high) = (high, 2 * high);
+    let mut rate = FIRST_RATE;
+    while rate < FIRST_RATE << DOUBLINGS_MAX && attempt(rate, length / 3).await?.is_some() {
+        rate *= 2;
     }
-    for _ in 0..BISECTIONS {
-        let middle = low.midpoint(high);
-        *if holds(middle).await? { &mut low } else { &mut high } = middle;
+    loop {
+        rate -= rate.div_ceil(8);
+        ensure!(rate > 0, "no rate keeps p99 under {P99_MILLIS_MAX} ms");
+        if attempt(rate, length / 3).await?.is_some()
+            && let Some(figures) = attempt(rate, length).await?
+        {
+            return Ok(figures);
+        }
     }
-    Ok(low)
 }

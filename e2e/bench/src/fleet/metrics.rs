@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 
 use super::table::Table;
 
-/// The target duration of an event-loop iteration, in seconds. It is a histogram bucket bound.
+/// The limit on the CPU time of an event-loop iteration, in seconds. It is a histogram bucket bound.
+/// The wall time also depends on the other brokers and the load generator, which share the cores.
 const TURN_GOAL: f64 = 0.05;
 
 /// Values by name and labels, without `mqtt_broker_`.
@@ -61,8 +62,8 @@ pub(super) fn turn_row(table: &mut Table, when: &str, before: &Scrapes, after: &
     if terms > 0.0 {
         measured += &format!("; elections: {terms}");
     }
-    let goal = format!("{} ms", TURN_GOAL * 1e3);
-    table.row(&format!("longest iteration {when}"), &measured, &goal, wall <= TURN_GOAL);
+    let goal = format!("CPU {} ms", TURN_GOAL * 1e3);
+    table.row(&format!("longest iteration {when}"), &measured, &goal, cpu <= TURN_GOAL);
 }
 
 #[cfg(test)]

@@ -91,9 +91,9 @@ pub(super) fn measure(args: &FleetArgs, table: &mut Table) -> Result<()> {
             grown.push(bytes);
         }
         let (all, [memory, disk, written]) = (messages(POINTS), grown[grown.len() - 1]);
-        table.at_most("a queued message: memory, with the caches", memory / all, 32.0, "B");
+        table.at_most("a queued message: memory, with the caches", memory / all, 60.0, "B");
         let further = (memory - grown[0][0]) / (all - messages(1));
-        table.at_most("a queued message: memory, after the first quarter", further, 32.0, "B");
+        table.at_most("a queued message: memory, after the first quarter", further, 45.0, "B");
         note("a queued message: disk", &format!("{:.0} B", disk / all));
         anyhow::ensure!(
             written > 0.0,

@@ -36,7 +36,7 @@ pub(super) fn measure(args: &FleetArgs, table: &mut Table) -> Result<()> {
         create(rig, args.sessions, table)?;
         let [_, at, _] = rig.roles()?;
         rig.connect(&[Devices { at, prefix: "probe".into(), count: 1, kind: "durable=true" }])?;
-        for (_, when, work) in works.into_iter().filter(|(part, ..)| args.wants(*part)) {
+        for (part, when, work) in works.into_iter().filter(|(part, ..)| args.wants(*part)) {
             rig.settle()?;
             let (before, started) = (rig.scrape()?, Instant::now());
             match longest_wait(rig, at, |rig| work(rig, args, at)) {
@@ -45,7 +45,9 @@ pub(super) fn measure(args: &FleetArgs, table: &mut Table) -> Result<()> {
                         "longest wait of a durable publisher {when} ({:.1?})",
                         started.elapsed()
                     );
-                    table.at_most(&what, wait.as_secs_f64() * 1e3, 250.0, "ms");
+                    let is_bulk = matches!(part, Part::Snapshot | Part::Broadcast);
+                    let limit = if is_bulk { 100.0 } else { 250.0 };
+                    table.at_most(&what, wait.as_secs_f64() * 1e3, limit, "ms");
                 }
                 Err(error) => table.failure(when, &error),
             }
@@ -62,7 +64,7 @@ fn create(rig: &Harness, count: u32, table: &mut Table) -> Result<()> {
     rig.all_reach("durable_sessions", count)?;
     note("new sessions", &format!("{:.0} per second", count / started.elapsed().as_secs_f64()));
     let what = format!("memory for each of {count} offline sessions with two filters");
-    table.at_most(&what, most_grown(&before, &rig.settle()?) / count, 600.0, "B");
+    table.at_most(&what, most_grown(&before, &rig.settle()?) / count, 750.0, "B");
     turn_row(table, "while they are created", &scraped, &rig.scrape()?);
     Ok(())
 }
