@@ -143,19 +143,16 @@ impl Role {
         if let Some(credentials) = lasting(RENEW_BEFORE) {
             return Ok(credentials);
         }
-        let mut pauses = s3_http_retry::RETRIES.into_iter();
-        loop {
-            let failure = match self.fetch_credentials().await {
-                Ok(lease) => return Ok(self.lease.lock().insert(lease).0.clone()),
-                Err(failure) => failure,
-            };
-            if let Some(credentials) = lasting(SignedDuration::ZERO) {
-                return Ok(credentials);
+        let attempt = || async {
+            match self.fetch_credentials().await {
+                Ok(lease) => Ok(self.lease.lock().insert(lease).0.clone()),
+                // Even a denial may be due to throttling.
+                Err(failure) => {
+                    lasting(SignedDuration::ZERO).ok_or((failure, s3_http_retry::RETRIES))
+                }
             }
-            // A denial may be due to throttling. The client has already retried other errors.
-            let pause = pauses.next().filter(|_| failure.reason == Reason::AccessDenied);
-            tokio::time::sleep(pause.ok_or(failure)?).await;
-        }
+        };
+        s3_http_retry::with_retries(attempt).await
     }
 
     async fn fetch_credentials(&self) -> Result<(Credentials, Timestamp), Failure> {
@@ -168,7 +165,7 @@ impl Role {
         let token = tokio::fs::read_to_string(token_file).await;
         let token = token.map_err(|error| missing(format!("cannot read {token_file}: {error}")))?;
         let response =
-            s3_http_retry::send_with_retry(&self.client, self.issuer.build_request(token.trim()))
+            s3_http_retry::send(&self.client, self.issuer.build_request(token.trim()))
                 .await
                 .map_err(broken)?;
         let (status, answer) =

@@ -25,6 +25,8 @@ mod iam_role_test;
 mod incremental_test;
 #[cfg(test)]
 mod memory_store;
+#[cfg(test)]
+mod s3_test;
 
 use bytes::Bytes;
 use futures::stream::BoxStream;

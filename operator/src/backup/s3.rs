@@ -21,7 +21,7 @@ use tokio::time::timeout;
 
 use super::ByteStream;
 use super::iam_role::Role;
-use super::s3_http_retry::{self, ANSWER_WITHIN};
+use super::s3_http_retry::{self, ANSWER_WITHIN, Attempt, RETRIES, with_retries};
 use crate::error_chain::with_causes;
 use crate::http_client::HttpClient;
 
@@ -30,6 +30,7 @@ const PAGES_MAX: usize = 1000;
 /// Maximum parts per upload.
 const PARTS_MAX: u16 = 10_000;
 const SIGNED_FOR: Duration = Duration::from_mins(15);
+const CONTENT_MD5: &str = "content-md5";
 
 /// A key prefix in a bucket.
 pub(crate) struct Bucket {
@@ -51,16 +52,28 @@ struct Call {
     permission: &'static str,
     method: &'static str,
     url: String,
+    body: Bytes,
+    /// A bucket with Object Lock requires a checksum on uploads.
+    md5: Option<String>,
 }
 
 impl Call {
-    fn request(&self, body: Bytes) -> Result<Request<Full<Bytes>>, http::Error> {
-        let mut request = Request::builder().method(self.method).uri(&self.url);
-        // A bucket with Object Lock requires a checksum on uploads.
-        if !body.is_empty() {
-            request = request.header("content-md5", BASE64_STANDARD.encode(Md5::digest(&body)));
+    /// Amazon rejects a request with a checksum header that the signature does not cover.
+    fn sign<'a, A: S3Action<'a>>(permission: &'static str, mut action: A, body: Bytes) -> Self {
+        let md5 = (!body.is_empty()).then(|| BASE64_STANDARD.encode(Md5::digest(&body)));
+        if let Some(md5) = md5.clone() {
+            action.headers_mut().insert(CONTENT_MD5, md5);
         }
-        request.header(header::CONTENT_LENGTH, body.len()).body(Full::new(body))
+        let url = action.sign(SIGNED_FOR).into();
+        Self { permission, method: A::METHOD.to_str(), url, body, md5 }
+    }
+
+    fn request(&self) -> Result<Request<Full<Bytes>>, http::Error> {
+        let mut request = Request::builder().method(self.method).uri(&self.url);
+        if let Some(md5) = &self.md5 {
+            request = request.header(CONTENT_MD5, md5);
+        }
+        request.header(header::CONTENT_LENGTH, self.body.len()).body(Full::new(self.body.clone()))
     }
 }
 
@@ -69,10 +82,6 @@ fn with_aws_namespace(xml: &str) -> String {
     let Some((before, rest)) = xml.split_once(" xmlns=") else { return xml.to_owned() };
     let after = rest.splitn(3, ['"', '\'']).nth(2).unwrap_or_default();
     format!(r#"{before} xmlns="http://s3.amazonaws.com/doc/2006-03-01/"{after}"#)
-}
-
-fn signed_call<'a, A: S3Action<'a>>(permission: &'static str, action: &A) -> Call {
-    Call { permission, method: A::METHOD.to_str(), url: action.sign(SIGNED_FOR).into() }
 }
 
 impl Bucket {
@@ -118,7 +127,7 @@ impl Bucket {
                 action.with_continuation_token(token);
             }
             let text =
-                self.send_for_text(signed_call("s3:ListBucket", &action), Bytes::new()).await?;
+                self.send_for_text(Call::sign("s3:ListBucket", action, Bytes::new())).await?;
             let page = ListObjectsV2::parse_response(&with_aws_namespace(&text))
                 .map_err(|_| self.not_s3_error())?;
             let keys = page.contents.iter().filter_map(|object| object.key.strip_prefix(&dir));
@@ -135,7 +144,7 @@ impl Bucket {
     pub(super) async fn read(&self, name: &str) -> Result<ByteStream, Failure> {
         let (key, credentials) = (self.spec.folder() + name, self.credentials().await?);
         let action = self.signer.get_object(Some(&credentials), &key);
-        let response = self.send(signed_call("s3:GetObject", &action), Bytes::new()).await?;
+        let response = self.send(Call::sign("s3:GetObject", action, Bytes::new())).await?;
         let body = response.into_body().into_data_stream();
         let pieces = futures::stream::try_unfold(body, |mut body| async move {
             let piece =
@@ -149,7 +158,7 @@ impl Bucket {
     pub(super) async fn write(&self, name: &str, pieces: ByteStream) -> Result<(), Failure> {
         let (key, credentials) = (self.spec.folder() + name, self.credentials().await?);
         let action = self.signer.create_multipart_upload(Some(&credentials), &key);
-        let text = self.send_for_text(signed_call("s3:PutObject", &action), Bytes::new()).await?;
+        let text = self.send_for_text(Call::sign("s3:PutObject", action, Bytes::new())).await?;
         let upload = CreateMultipartUpload::parse_response(&with_aws_namespace(&text))
             .map_err(|_| self.not_s3_error())?;
         let written = self.upload_parts(&key, upload.upload_id(), pieces).await;
@@ -159,7 +168,7 @@ impl Bucket {
             let action =
                 self.signer.abort_multipart_upload(Some(&credentials), &key, upload.upload_id());
             // The first failure is the one to report.
-            let _ = self.send(signed_call("s3:AbortMultipartUpload", &action), Bytes::new()).await;
+            let _ = self.send(Call::sign("s3:AbortMultipartUpload", action, Bytes::new())).await;
         }
         written
     }
@@ -168,7 +177,7 @@ impl Bucket {
     pub(super) async fn put(&self, name: &str, content: Bytes) -> Result<(), Failure> {
         let (key, credentials) = (self.spec.folder() + name, self.credentials().await?);
         let action = self.signer.put_object(Some(&credentials), &key);
-        self.send(signed_call("s3:PutObject", &action), content).await.map(drop)
+        self.send(Call::sign("s3:PutObject", action, content)).await.map(drop)
     }
 
     async fn upload_parts(&self, key: &str, id: &str, pieces: ByteStream) -> Result<(), Failure> {
@@ -190,37 +199,45 @@ impl Bucket {
             let part = pending.split_to(pending.len().min(part_bytes(number))).freeze();
             let credentials = self.credentials().await?;
             let action = self.signer.upload_part(Some(&credentials), key, number, id);
-            let response = self.send(signed_call("s3:PutObject", &action), part).await?;
+            let response = self.send(Call::sign("s3:PutObject", action, part)).await?;
             let etag = response.headers().get(header::ETAG).and_then(|etag| etag.to_str().ok());
             etags.push(etag.ok_or_else(|| self.not_s3_error())?.to_owned());
         }
         let credentials = self.credentials().await?;
-        let (complete, body) = {
+        let complete = {
             let etags = etags.iter().map(String::as_str);
             let action = self.signer.complete_multipart_upload(Some(&credentials), key, id, etags);
-            (signed_call("s3:PutObject", &action), action.body())
+            let body = action.clone().body();
+            Call::sign("s3:PutObject", action, body.into())
         };
-        // S3 can report a failure of this request under status 200.
-        let text = self.send_for_text(complete, body.into()).await?;
-        match text.contains("<Error>") {
-            true => Err(self.status_error("s3:PutObject", StatusCode::OK, &text)),
-            false => Ok(()),
-        }
+        self.send_for_text(complete).await.map(drop)
     }
 
     pub(super) async fn remove(&self, name: &str) -> Result<(), Failure> {
         let (key, credentials) = (self.spec.folder() + name, self.credentials().await?);
         let action = self.signer.delete_object(Some(&credentials), &key);
-        self.send(signed_call("s3:DeleteObject", &action), Bytes::new()).await.map(drop)
+        self.send(Call::sign("s3:DeleteObject", action, Bytes::new())).await.map(drop)
     }
 
-    async fn send_for_text(&self, call: Call, body: Bytes) -> Result<String, Failure> {
-        self.read_body(self.send(call, body).await?).await
+    async fn send_for_text(&self, call: Call) -> Result<String, Failure> {
+        let attempt = || async {
+            let text = self.read_body(self.attempt(&call).await?).await?;
+            // S3 can report a failure under status 200.
+            match text.contains("<Error>") {
+                true => Err(self.status_error(call.permission, StatusCode::OK, &text)),
+                false => Ok(text),
+            }
+        };
+        with_retries(attempt).await
     }
 
-    async fn send(&self, call: Call, body: Bytes) -> Result<Response<Incoming>, Failure> {
-        let answer = s3_http_retry::send_with_retry(&self.client, call.request(body)).await;
-        let response = answer.map_err(|cause| connection_failure(&self.spec, cause))?;
+    async fn send(&self, call: Call) -> Result<Response<Incoming>, Failure> {
+        with_retries(|| self.attempt(&call)).await
+    }
+
+    async fn attempt(&self, call: &Call) -> Attempt<Response<Incoming>> {
+        let answer = s3_http_retry::send(&self.client, call.request()).await;
+        let response = answer.map_err(|cause| (connection_failure(&self.spec, cause), RETRIES))?;
         match response.status() {
             status if status.is_success() => Ok(response),
             status => {
@@ -229,17 +246,17 @@ impl Bucket {
         }
     }
 
-    async fn read_body(&self, response: Response<Incoming>) -> Result<String, Failure> {
-        s3_http_retry::read_body(response)
-            .await
-            .map_err(|cause| connection_failure(&self.spec, cause))
+    async fn read_body(&self, response: Response<Incoming>) -> Attempt<String> {
+        let body = s3_http_retry::read_body(response).await;
+        body.map_err(|cause| (connection_failure(&self.spec, cause), RETRIES))
     }
 
     fn not_s3_error(&self) -> Failure {
         connection_failure(&self.spec, "the response is not a valid S3 response")
     }
 
-    fn status_error(&self, right: &str, status: StatusCode, answer: &str) -> Failure {
+    /// The failure, and the retries that it allows.
+    fn status_error(&self, right: &str, status: StatusCode, answer: &str) -> (Failure, u32) {
         let code = s3_http_retry::error_code(answer);
         let grant = match &self.access {
             Access::Keys(_) => {
@@ -256,15 +273,17 @@ impl Bucket {
                 Reason::DestinationFailed,
                 "synchronise the clocks of this machine and the object store".into(),
             ),
-            200 | 500.. => (Reason::DestinationFailed, "the object store failed: try again".into()),
+            200 | 408 | 429 | 500.. => {
+                (Reason::DestinationFailed, "the object store is busy or failed: try again".into())
+            }
             401 | 403 => (Reason::AccessDenied, format!("{grant} {right} on the bucket")),
             _ if code == "NoSuchBucket" => {
                 (Reason::DestinationFailed, "create the bucket, or correct its name".into())
             }
             _ => (Reason::DestinationFailed, "check the endpoint and the region".into()),
         };
-        reason
-            .with_message(format!("{} refused {right} with {status} ({code}): {advice}", self.spec))
+        let message = format!("{} refused {right} with {status} ({code}): {advice}", self.spec);
+        (reason.with_message(message), s3_http_retry::retries_for(status, &code))
     }
 }
 
@@ -312,13 +331,6 @@ mod tests {
     fn the_largest_backup_fits_the_parts_of_one_upload() {
         let bytes: u64 = (1..=PARTS_MAX).map(|number| part_bytes(number) as u64).sum();
         assert!(bytes > operator_core::backup::pack_retention::ARCHIVE_BYTES_MAX + (1 << 30));
-    }
-
-    #[test]
-    fn an_upload_includes_its_checksum() {
-        let call = Call { permission: "", method: "PUT", url: "http://store/a".into() };
-        let request = call.request("a".into()).unwrap();
-        assert_eq!(request.headers()["content-md5"], "DMF1ucDxtqgxw5niaXcmYQ==");
     }
 
     #[test]

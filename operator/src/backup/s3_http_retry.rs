@@ -2,34 +2,58 @@
 
 use std::time::Duration;
 
+use broker_backoff::Backoff;
 use bytes::Bytes;
-use http::{Request, Response};
+use http::{Request, Response, StatusCode};
 use http_body_util::{BodyExt as _, Full, Limited};
 use hyper::body::Incoming;
-use tokio::time::timeout;
+use operator_core::backup::Failure;
+use tokio::time::{sleep, timeout};
 
 use crate::error_chain::with_causes;
 use crate::http_client::HttpClient;
 
 pub(super) const ANSWER_WITHIN: Duration = Duration::from_secs(120);
 const ANSWER_BYTES_MAX: usize = 4 << 20;
-/// Retry delays after a connection error or a server error.
-pub(super) const RETRIES: [Duration; 2] = [Duration::from_millis(200), Duration::from_secs(2)];
+/// The delays between attempts.
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(500), Duration::from_secs(20));
+/// The retries after a failure that may be transient. They take 1.5 seconds.
+pub(super) const RETRIES: u32 = 2;
+/// The retries while the store throttles requests. They take 51 seconds.
+const THROTTLED_RETRIES: u32 = 7;
 
-/// Sends a request, and retries after a connection error or a server error.
-pub(super) async fn send_with_retry(
+/// The result of one attempt. A failure has the number of retries that it allows.
+pub(super) type Attempt<T> = Result<T, (Failure, u32)>;
+
+/// Repeats `attempt` with exponential backoff, as often as its latest failure allows.
+pub(super) async fn with_retries<T, F: Future<Output = Attempt<T>>>(
+    attempt: impl Fn() -> F,
+) -> Result<T, Failure> {
+    let mut backoff = BACKOFF;
+    loop {
+        match attempt().await {
+            Err((_, retries)) if backoff.failures < retries => sleep(backoff.next_delay()).await,
+            result => return result.map_err(|(failure, _)| failure),
+        }
+    }
+}
+
+/// The retries that an S3 error response allows. Status 200 is an error in the response's body.
+pub(super) fn retries_for(status: StatusCode, code: &str) -> u32 {
+    match (status.as_u16(), code) {
+        (429 | 503, _) | (_, "SlowDown") => THROTTLED_RETRIES,
+        (200 | 408 | 500.., _) | (_, "RequestTimeout" | "OperationAborted") => RETRIES,
+        _ => 0,
+    }
+}
+
+/// Sends a request once.
+pub(super) async fn send(
     client: &HttpClient,
     request: Result<Request<Full<Bytes>>, http::Error>,
 ) -> Result<Response<Incoming>, String> {
-    let (request, mut pauses) =
-        (request.map_err(|error| with_causes(&error))?, RETRIES.into_iter());
-    loop {
-        let answer = timeout(ANSWER_WITHIN, client.fetch(request.clone())).await;
-        let answer = answer.unwrap_or_else(|error| Err(with_causes(&error)));
-        let is_final = answer.as_ref().is_ok_and(|it| !it.status().is_server_error());
-        let Some(pause) = pauses.next().filter(|_| !is_final) else { return answer };
-        tokio::time::sleep(pause).await;
-    }
+    let request = request.map_err(|error| with_causes(&error))?;
+    timeout(ANSWER_WITHIN, client.fetch(request)).await.map_err(|error| with_causes(&error))?
 }
 
 /// Reads a response body.
