@@ -4,17 +4,19 @@ use std::net::SocketAddr;
 
 use broker_config::{Listener, Protocol};
 use broker_core::engine::{ConnectionOrigin, Profile};
-use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
+use tokio_tungstenite::tungstenite::error::{Error, ProtocolError};
 use tokio_tungstenite::tungstenite::handshake::server::{ErrorResponse, Request, Response};
 use tokio_tungstenite::tungstenite::http::header::{ORIGIN, SEC_WEBSOCKET_PROTOCOL};
 use tokio_tungstenite::tungstenite::http::{HeaderValue, StatusCode};
 
+use super::http_publish::is_health_check;
 use super::state::Worker;
 use super::tls_scheduler::{ConnectTimer, PendingClient};
 use super::transport::{Stream, TlsStream, Transport, WebSocket};
 use broker_cluster::inter_thread::{ConnectionPermit, ListenerId};
 use broker_services::proxy_protocol::{forwarded_client, read_header};
-use broker_tls::{ExternalCertificate, NoDataReceived, username, valid_from};
+use broker_tls::{ExternalCertificate, HealthCheck, username, valid_from};
 
 /// The first byte of a TLS handshake. Source: RFC 8446 section 5.1.
 const HANDSHAKE_RECORD: u8 = 22;
@@ -117,13 +119,13 @@ async fn run_tls_handshake(
 /// Waits for the first byte without consuming it.
 ///
 /// # Errors
-/// [`NoDataReceived`]: the connection ended before it.
+/// [`HealthCheck`]: the connection ended before it.
 async fn wait_for_first_byte(stream: &Stream) -> std::io::Result<()> {
     match stream {
         Stream::Unix(_) | Stream::Memory(_) => stream.readable().await,
         Stream::Tcp(tcp) => match tcp.peek(&mut [0]).await {
             Ok(1..) => Ok(()),
-            Ok(0) | Err(_) => Err(std::io::Error::other(NoDataReceived)),
+            Ok(0) | Err(_) => Err(std::io::Error::other(HealthCheck)),
         },
     }
 }
@@ -145,7 +147,7 @@ async fn wait_for_close_after_hello(stream: &Stream) {
 /// trusted proxy. Spec: MQTT 5.0 section 6, RFC 6455 section 4.
 async fn upgrade_websocket<S: AsyncRead + AsyncWrite + Unpin>(
     worker: &Worker,
-    stream: S,
+    mut stream: S,
     listener: &Listener,
     peer: Option<SocketAddr>,
 ) -> std::io::Result<(S, Option<Box<WebSocket>>, Option<SocketAddr>)> {
@@ -163,9 +165,35 @@ async fn upgrade_websocket<S: AsyncRead + AsyncWrite + Unpin>(
         client = client.map(|proxy| forwarded_client(listener.proxy(), proxy, request.headers()));
         choose_subprotocol(request, response)
     };
-    let accepted = tokio_tungstenite::accept_hdr_async(stream, answer);
-    let stream = accepted.await.map_err(std::io::Error::other)?.into_inner();
-    Ok((stream, Some(Box::default()), client))
+    // The library does not return a request that is no upgrade, so keep its method and path.
+    let mut start = [0; 32];
+    let length = stream.read(&mut start).await?;
+    let (start, (reader, writer)) = (&start[..length], tokio::io::split(&mut stream));
+    let replayed = tokio::io::join(start.chain(reader), writer);
+    let result = tokio_tungstenite::accept_hdr_async(replayed, answer).await.map(drop);
+    match result {
+        Ok(()) => Ok((stream, Some(Box::default()), client)),
+        Err(error) if is_plain_health_check(&error, start) => {
+            let status = if worker.is_stopping.get() { "503 Service Unavailable" } else { "200 OK" };
+            let head =
+                format!("HTTP/1.1 {status}\r\ncontent-length: 0\r\nconnection: close\r\n\r\n");
+            // The load balancer may already have disconnected.
+            let _ = stream.write_all(head.as_bytes()).await.and(stream.shutdown().await);
+            Err(std::io::Error::other(HealthCheck))
+        }
+        Err(error) => Err(std::io::Error::other(error)),
+    }
+}
+
+/// Whether a failed upgrade, whose request begins with `start`, was a load balancer's health check.
+fn is_plain_health_check(error: &Error, start: &[u8]) -> bool {
+    use ProtocolError::{MissingConnectionUpgradeHeader, WrongHttpMethod, WrongHttpVersion};
+    let start = String::from_utf8_lossy(start);
+    let mut words = start.split([' ', '?']);
+    matches!(
+        error,
+        Error::Protocol(MissingConnectionUpgradeHeader | WrongHttpMethod | WrongHttpVersion)
+    ) && words.next().zip(words.next()).is_some_and(|(method, path)| is_health_check(method, path))
 }
 
 /// Checks the request's origin against the allowlist, if any. Non-browser clients send none and

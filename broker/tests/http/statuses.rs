@@ -51,7 +51,9 @@ fn a_listener_suits_load_balancers_and_query_encoders() {
         return;
     };
     let (_broker, curl) = (Single::started(&table), Curl::plain(address));
-    check(&curl.get("/healthz"), 200, "OK");
+    for path in ["/", "/healthz", "/readyz"] {
+        check(&curl.get(path), 200, "OK");
+    }
     check(
         &curl.post("/topics/t?retain=true&contentType=application/ld+json%3B+v%3D1", "x"),
         200,

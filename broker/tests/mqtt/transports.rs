@@ -165,6 +165,25 @@ fn only_listed_origins_and_non_browser_clients_may_connect() {
 }
 
 #[test]
+fn a_websocket_listener_answers_the_health_checks_of_load_balancers() {
+    let node = node(Protocol::Ws, |_| {});
+    for (line, is_answered) in [
+        ("GET / HTTP/1.1", true),
+        ("GET /healthz?from=balancer HTTP/1.1", true),
+        ("HEAD /readyz HTTP/1.1", true),
+        ("GET / HTTP/1.0", true),
+        ("GET /mqtt HTTP/1.1", false),
+        ("POST / HTTP/1.1", false),
+    ] {
+        let (mut tcp, mut response) = (connect_tcp(address(&node.places[2])).unwrap(), String::new());
+        tcp.set_read_timeout(Some(DEADLINE)).unwrap();
+        tcp.write_all(format!("{line}\r\nhost: h\r\nconnection: close\r\n\r\n").as_bytes()).unwrap();
+        tcp.read_to_string(&mut response).unwrap();
+        assert_eq!(response.starts_with("HTTP/1.1 200 OK\r\n"), is_answered, "{line}: {response}");
+    }
+}
+
+#[test]
 fn without_an_origin_list_any_origin_may_connect() {
     let node = node(Protocol::Ws, |_| {});
     let tcp = connect_tcp(address(&node.places[2])).unwrap();

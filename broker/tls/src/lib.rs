@@ -48,7 +48,7 @@ pub use client_identity::{username, valid_from};
 pub use clock::TlsClock;
 pub use error::TlsError;
 pub use files::TlsFiles;
-pub use handshake_failure::{FailedHandshake, NoDataReceived, log_failure as tell_refused};
+pub use handshake_failure::{FailedHandshake, HealthCheck, log_failure as tell_refused};
 pub use identity_provider_cas::ExternalCertificate;
 pub use load::ListenerTls;
 pub use ocsp::OcspCounts;

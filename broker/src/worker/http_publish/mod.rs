@@ -23,5 +23,6 @@ mod serve;
 mod shared;
 
 pub(crate) use request::basic_credentials;
+pub(super) use request::is_health_check;
 pub(super) use serve::{Peer, start};
 pub use shared::HttpShared;

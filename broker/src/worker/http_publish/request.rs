@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use axum::http::header::{AUTHORIZATION, CONTENT_ENCODING, ORIGIN, TRANSFER_ENCODING};
 use axum::http::request::Parts;
-use axum::http::{HeaderMap, HeaderValue, Method, StatusCode};
+use axum::http::{HeaderMap, HeaderValue, StatusCode};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use zeroize::Zeroizing;
@@ -41,9 +41,8 @@ pub(super) fn allowed_method(path: &str) -> Option<&'static str> {
 }
 
 /// Whether the request is a load balancer's health check, which needs no login.
-pub(super) fn is_health_check(head: &Parts) -> bool {
-    matches!(head.method, Method::GET | Method::HEAD)
-        && ["/healthz", "/readyz"].contains(&head.uri.path())
+pub(in crate::worker) fn is_health_check(method: &str, path: &str) -> bool {
+    ["GET", "HEAD"].contains(&method) && ["/", "/healthz", "/readyz"].contains(&path)
 }
 
 /// Rejects invalid requests before authentication.

@@ -203,7 +203,7 @@ impl Connection {
     /// users' requests over one connection.
     async fn log_in(&self, head: &Parts) -> Result<(Option<[u64; 2]>, MemoryClient), HttpOutcome> {
         // A broker closes its listeners while it cannot serve.
-        if request::is_health_check(head) {
+        if request::is_health_check(head.method.as_str(), head.uri.path()) {
             return Err(match self.worker.is_stopping.get() {
                 true => HttpOutcome::unavailable("the broker is shutting down"),
                 false => HttpOutcome::new(StatusCode::OK, "OK"),

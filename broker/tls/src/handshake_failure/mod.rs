@@ -27,10 +27,10 @@ pub(super) fn store_rejected_certificate(certificate: &CertificateDer<'_>) {
     REFUSED.set(Some(certificate.clone().into_owned()));
 }
 
-/// The client disconnected without sending data, as health checks and port scans do.
+/// The peer was no MQTT client: it sent an HTTP health check, or nothing, as TCP health checks do.
 #[derive(Debug, thiserror::Error)]
-#[error("no data received")]
-pub struct NoDataReceived;
+#[error("health check")]
+pub struct HealthCheck;
 
 /// A failed client handshake.
 #[derive(Debug)]
@@ -41,17 +41,15 @@ pub struct FailedHandshake {
     pub name: Option<Arc<str>>,
 }
 
-/// Logs why a client handshake failed, subject to a rate limit. Returns `None` if the client sent
-/// no data.
+/// Logs why a client handshake failed, subject to a rate limit. Returns `None` for a health check.
 pub fn log_failure(
     listener: &str,
     address: Option<SocketAddr>,
     error: &io::Error,
 ) -> Option<FailedHandshake> {
     let refused = REFUSED.take();
-    let said_nothing = error.get_ref().is_some_and(|inner| inner.is::<NoDataReceived>());
-    if said_nothing {
-        tracing::debug!(?address, listener, "a client disconnected without sending data");
+    if error.get_ref().is_some_and(|inner| inner.is::<HealthCheck>()) {
+        tracing::debug!(?address, listener, "a health check or port scan has ended");
         return None;
     }
     let certificate = refused.as_ref().filter(|_| explain::is_certificate_error(error));
