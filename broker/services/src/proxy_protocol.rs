@@ -16,6 +16,8 @@ use tokio::io::{AsyncRead, AsyncReadExt as _};
 const LINE_BYTES_MAX: usize = 107;
 /// The fixed part of version 2.
 const FIXED_BYTES: usize = 16;
+/// The version and command of a proxy's own connection.
+const VERSION_2_LOCAL: u8 = 0x20;
 /// Maximum variable part of version 2: typically addresses and a few hundred bytes of TLVs.
 const VARIABLE_BYTES_MAX: usize = 4096;
 /// Both versions are longer, and their first bytes tell them apart.
@@ -153,12 +155,13 @@ async fn read_version_2(
     }
     header.resize(FIXED_BYTES + length, 0);
     stream.read_exact(&mut header[FIXED_BYTES..]).await?;
+    // The receiver must ignore the rest of a LOCAL header, which the library would validate.
+    if header.strip_prefix(v2::PROTOCOL_PREFIX).is_some_and(|rest| rest[0] == VERSION_2_LOCAL) {
+        return Ok(Proxied::default());
+    }
     let header = v2::Header::try_from(header.as_slice()).map_err(invalid_v2_header)?;
     if let Some(Err(error)) = header.tlvs().find(Result::is_err) {
         return Err(invalid_v2_header(error));
-    }
-    if header.command == v2::Command::Local {
-        return Ok(Proxied::default());
     }
     let address = match header.addresses {
         v2::Addresses::IPv4(ip) => Some((ip.source_address, ip.source_port).into()),
@@ -237,7 +240,10 @@ mod tests {
 
     #[test]
     fn a_proxys_own_connection_has_no_client_address() {
-        assert_eq!(read_as(&version_2(0, 0x00, &[]), true).0.unwrap(), None);
+        for (family, rest) in [(0x00, &[][..]), (0x11, &[]), (0x21, &[1, 2, 3]), (0xFF, &[])] {
+            let (found, unread) = read_as(&version_2(0, family, rest), true);
+            assert_eq!((found.unwrap(), unread), (None, vec![]), "{family:#x}");
+        }
         // The proxy does not know the client's address.
         assert_eq!(read(&version_2(1, 0x00, &[])).0.unwrap(), None);
         assert!(read_as(&version_2(1, 0x00, &[]), true).0.is_err());
