@@ -49,6 +49,28 @@ fn a_backend_publishes_with_its_login_and_its_acls_apply() {
 }
 
 #[test]
+fn nulls_are_omitted_fields_and_scalars_are_converted() {
+    let Some(brokers) = brokers(1, |raw| raw.mqtt.emqx_compatibility = true) else { return };
+    let curl = Curl::secure(&brokers[0]).with("-u", "pump:secret");
+    let nulls = json!({"topic": "t", "payload": "", "payload_encoding": null, "qos": null,
+        "retain": null, "properties": {"payload_format_indicator": null, "user_properties": null}});
+    check(&curl.insist(PUBLISH, &nulls.to_string()), 202, "");
+    let converted = r#"{"topic": "t", "payload": 1.50, "qos": "1", "retain": "true",
+        "properties": {"user_properties": {"a": 5, "b": null}}}"#;
+    check(&curl.post(PUBLISH, converted), 202, "");
+    let mut device = brokers[0].plain("device");
+    device.subscribe("t", 0);
+    next(&mut device, |it| {
+        assert!(it.retain && it.payload == b"1.50");
+        assert_eq!(Vec::from_iter(it.properties.user_properties.iter()), [("a", "5")]);
+    });
+    for payload in ["null", "{}", r#""x", "qos": "high""#] {
+        let body = format!(r#"{{"topic": "t", "payload": {payload}}}"#);
+        check(&curl.post(PUBLISH, &body), 400, "not a valid message");
+    }
+}
+
+#[test]
 fn a_backend_learns_about_the_clients_of_every_broker() {
     let Some(brokers) = brokers(3, |raw| raw.mqtt.emqx_compatibility = true) else { return };
     let mut backend = brokers[0].plain("backend");

@@ -1,12 +1,15 @@
 //! The requests and responses of EMQX's `POST /api/v5/publish` and `/api/v5/publish/bulk`. Pure.
 
 use std::collections::BTreeMap;
+use std::fmt::Display;
+use std::str::FromStr;
 
 use axum::http::StatusCode;
 use axum::http::header::{CONTENT_TYPE, RETRY_AFTER};
 use axum::response::{IntoResponse, Response};
 use broker_core::types::QoS;
-use serde::Deserialize;
+use serde::de::Error as _;
+use serde::{Deserialize, Deserializer};
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
 
@@ -16,38 +19,50 @@ use super::response::HttpOutcome;
 pub(super) const PATH: &str = "/api/v5/publish";
 pub(super) const BULK_PATH: &str = "/api/v5/publish/bulk";
 
-/// A message. Other fields, such as the deprecated `clientid`, are ignored.
+/// A message. Other fields, such as the deprecated `clientid`, are ignored. `null` omits a field.
 #[derive(Deserialize)]
 struct Entry<'a> {
-    topic: String,
-    payload: String,
-    #[serde(default)]
-    payload_encoding: Encoding,
-    #[serde(default)]
-    qos: u8,
-    #[serde(default)]
-    retain: bool,
+    topic: Scalar<String>,
+    payload: Scalar<String>,
+    payload_encoding: Option<Encoding>,
+    qos: Option<Scalar<u8>>,
+    retain: Option<Scalar<bool>>,
     #[serde(borrow)]
     properties: Option<&'a RawValue>,
 }
 
-#[derive(Deserialize, Default)]
+#[derive(Deserialize)]
 #[serde(rename_all = "lowercase")]
 enum Encoding {
-    #[default]
     Plain,
     Base64,
 }
 
-#[derive(Deserialize, Default)]
-#[serde(default)]
+#[derive(Deserialize)]
 struct Properties {
-    payload_format_indicator: u8,
-    message_expiry_interval: Option<u32>,
-    response_topic: Option<String>,
-    correlation_data: Option<String>,
-    content_type: Option<String>,
-    user_properties: BTreeMap<String, String>,
+    payload_format_indicator: Option<Scalar<u8>>,
+    message_expiry_interval: Option<Scalar<u32>>,
+    response_topic: Option<Scalar<String>>,
+    correlation_data: Option<Scalar<String>>,
+    content_type: Option<Scalar<String>>,
+    user_properties: Option<BTreeMap<String, Option<Scalar<String>>>>,
+}
+
+/// A string, number or Boolean, converted as EMQX does: `"1"` is also a number, and `1` a string.
+struct Scalar<T>(T);
+
+impl<'de, T: FromStr<Err: Display>> Deserialize<'de> for Scalar<T> {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let json = <&RawValue>::deserialize(deserializer)?.get();
+        let value = match json.as_bytes() {
+            [b'{' | b'[' | b'n', ..] => {
+                return Err(D::Error::custom("expected a string, a number or a Boolean"));
+            }
+            [b'"', ..] => serde_json::from_str::<String>(json).map_err(D::Error::custom)?.parse(),
+            _ => json.parse(),
+        };
+        value.map(Self).map_err(D::Error::custom)
+    }
 }
 
 fn invalid_json(error: serde_json::Error) -> HttpOutcome {
@@ -72,23 +87,24 @@ pub(super) fn parse_message(entry: &RawValue) -> Result<Message, HttpOutcome> {
         return Err(HttpOutcome::too_large("properties", LINE_PROPERTY_BYTES_MAX));
     }
     let properties: Properties = serde_json::from_str(properties).map_err(invalid_json)?;
-    let qos =
-        QoS::from_u8(entry.qos).ok_or_else(|| HttpOutcome::bad_request("qos must be 0, 1 or 2"))?;
+    let qos = QoS::from_u8(entry.qos.map_or(0, |it| it.0))
+        .ok_or_else(|| HttpOutcome::bad_request("qos must be 0, 1 or 2"))?;
+    let user_properties = properties.user_properties.into_iter().flatten();
     Ok(Message {
-        topic: entry.topic,
+        topic: entry.topic.0,
         payload: match entry.payload_encoding {
-            Encoding::Plain => entry.payload.into(),
-            Encoding::Base64 => from_base64("payload", entry.payload.as_bytes())?.into(),
+            None | Some(Encoding::Plain) => entry.payload.0.into(),
+            Some(Encoding::Base64) => from_base64("payload", entry.payload.0.as_bytes())?.into(),
         },
         // A request can be repeated, so it cannot publish exactly once.
         qos: qos.min(QoS::AtLeastOnce),
-        retain: entry.retain,
-        response_topic: properties.response_topic,
-        correlation_data: properties.correlation_data.map(String::into_bytes),
-        content_type: properties.content_type,
-        expiry_seconds: properties.message_expiry_interval,
-        is_utf8: properties.payload_format_indicator == 1,
-        user_properties: properties.user_properties.into_iter().collect(),
+        retain: entry.retain.is_some_and(|it| it.0),
+        response_topic: properties.response_topic.map(|it| it.0),
+        correlation_data: properties.correlation_data.map(|it| it.0.into_bytes()),
+        content_type: properties.content_type.map(|it| it.0),
+        expiry_seconds: properties.message_expiry_interval.map(|it| it.0),
+        is_utf8: properties.payload_format_indicator.is_some_and(|it| it.0 == 1),
+        user_properties: user_properties.filter_map(|(key, it)| Some((key, it?.0))).collect(),
     })
 }
 
