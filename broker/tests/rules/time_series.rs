@@ -97,3 +97,14 @@ fn clickhouse_stores_every_value_unchanged() {
             .unwrap();
     assert_eq!(response["data"], json!(expected));
 }
+
+#[test]
+fn clickhouse_stores_a_missing_reading_as_null() {
+    let Some(server) = HttpServer::clickhouse() else { return };
+    let query = |sql: &str| server.ask("/", "--data-binary @-", sql);
+    query(recipe("ClickHouse", "```sql\n"));
+    let broker = start("ClickHouse", &server, recipe("ClickHouse", "sql: "));
+    broker.publish("fleet/1", &[r#"{"site": "north"}"#]);
+    broker.drained("r");
+    assert_eq!(query("SELECT isNull(celsius) FROM readings").trim(), "1");
+}

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use broker_config::{HttpSink, SinkSpec};
 use broker_integration_spec::HttpRequest;
+use broker_redact::{REDACTED, Sensitive, known_phrase};
 use broker_remote::{Endpoint, Failure, Protocol, read_optional_secret, read_secret};
 use broker_sql::Value;
 use bytes::Bytes;
@@ -14,6 +15,7 @@ use http::header::{AUTHORIZATION, CONTENT_TYPE, RETRY_AFTER};
 use http::{HeaderMap, HeaderName, HeaderValue, Request, StatusCode, Uri};
 use http_body_util::{BodyExt as _, Limited};
 use jiff::Timestamp;
+use percent_encoding::percent_decode_str;
 use tokio::sync::Mutex;
 
 use crate::{Driver, Item, Link, Outcome, Result, bisect};
@@ -22,6 +24,8 @@ use crate::{Driver, Item, Link, Outcome, Result, bisect};
 const RESPONSE_BYTES_MAX: usize = 64 * 1024;
 /// Maximum `Retry-After` delay.
 const PAUSE_MAX: Duration = Duration::from_secs(3_600);
+/// InfluxDB's errors that the status may show.
+const PHRASES: [&str; 3] = ["database is required", "database not found", "field type conflict"];
 
 pub(crate) struct Webhook {
     config: HttpSink,
@@ -37,6 +41,8 @@ struct Service(Endpoint);
 struct Common {
     headers: HeaderMap,
     query: Option<String>,
+    /// The credentials among them, which a service may echo in an error.
+    secrets: Vec<String>,
 }
 
 impl Webhook {
@@ -56,11 +62,12 @@ impl Webhook {
 
     async fn common_parts(&self) -> Result<Common> {
         let HttpSink { username, password, bearer_token, query, .. } = &self.config;
-        let mut headers = HeaderMap::new();
+        let (mut headers, mut secrets) = (HeaderMap::new(), Vec::new());
         if let Some(username) = read_optional_secret(username.as_ref()).await? {
             let password = read_optional_secret(password.as_ref()).await?.unwrap_or_default();
             let login = BASE64_STANDARD.encode(format!("{}:{}", *username, *password));
             headers.insert(AUTHORIZATION, format!("Basic {login}").parse()?);
+            secrets.extend([login, password.to_string()]);
         }
         if let Some(token) = read_optional_secret(bearer_token.as_ref()).await? {
             let value = format!("Bearer {}", *token).parse();
@@ -68,10 +75,13 @@ impl Webhook {
                 AUTHORIZATION,
                 value.map_err(|e| Failure::from(e).context("the bearer token"))?,
             );
+            secrets.push(token.to_string());
         }
         for (name, value) in &self.config.headers {
-            let value =
-                read_secret(value).await?.parse().map_err(|e| Failure::from(e).context(name))?;
+            let text = read_secret(value).await?;
+            let value = text.parse().map_err(|e| Failure::from(e).context(name))?;
+            // The credential may follow a scheme, such as `Token`.
+            secrets.extend(text.rsplit(' ').next().map(str::to_owned));
             headers.insert(name.parse::<HeaderName>()?, value);
         }
         let query = read_optional_secret(query.as_ref()).await?.map(|it| it.to_string());
@@ -82,7 +92,11 @@ impl Webhook {
         {
             return Err(Failure::Source("the sink's query is invalid: percent-encode it".into()));
         }
-        Ok(Common { headers, query })
+        let pairs = query.iter().flat_map(|it| it.split('&'));
+        for value in pairs.map(|pair| pair.split_once('=').map_or(pair, |(_, value)| value)) {
+            secrets.extend([value.into(), percent_decode_str(value).decode_utf8_lossy().into()]);
+        }
+        Ok(Common { headers, query, secrets })
     }
 
     /// Sends the requests sequentially.
@@ -98,24 +112,28 @@ impl Webhook {
         let written = bisect::write(runs, |run| async move {
             let (items, calls) = (&items[run.clone()], &calls[run]);
             match self.request(items, calls, common) {
-                Ok(request) => classify_status(self.send(request).await?, calls[0].is_path_fixed),
+                Ok(request) => {
+                    let (status, body) = self.send(request).await?;
+                    let reason = || describe_error(status, &body, &common.secrets);
+                    classify_status(status, reason, self.is_batched(), calls[0].is_path_fixed)
+                }
                 Err(failure) => Ok(Outcome::refused(failure.text())),
             }
         });
         written.await
     }
 
-    async fn send(&self, request: Request<Bytes>) -> Result<StatusCode> {
+    async fn send(&self, request: Request<Bytes>) -> Result<(StatusCode, Bytes)> {
         let pause = *self.pause.lock().await;
         if let Some((_, status)) = pause.filter(|(end, _)| Instant::now() < *end) {
             return Err(Failure::Source(format!("the service returned {status} with Retry-After")));
         }
-        let (status, headers) = self.link.send(Some(request)).await?;
+        let (status, headers, body) = self.link.send(Some(request)).await?;
         if let (429 | 503, Some(pause)) = (status.as_u16(), retry_after(&headers, Timestamp::now()))
         {
             *self.pause.lock().await = Some((Instant::now() + pause, status));
         }
-        Ok(status)
+        Ok((status, body))
     }
 
     /// One request for calls that differ in their bodies only.
@@ -185,7 +203,7 @@ impl Protocol for Service {
     type Connection = <Endpoint as Protocol>::Connection;
     /// `None` only checks the connection, because any request might have an effect.
     type Request = Option<Request<Bytes>>;
-    type Reply = (StatusCode, HeaderMap);
+    type Reply = (StatusCode, HeaderMap, Bytes);
 
     fn address(&self) -> &str {
         self.0.address()
@@ -205,9 +223,8 @@ impl Protocol for Service {
             return Ok(Default::default());
         };
         let (head, body) = self.0.send(connection, request.clone()).await?.into_parts();
-        // Keep the body out of errors, because a service may echo credentials.
-        let _ = Limited::new(body, RESPONSE_BYTES_MAX).collect().await;
-        Ok((head.status, head.headers))
+        let body = Limited::new(body, RESPONSE_BYTES_MAX).collect().await;
+        Ok((head.status, head.headers, body.map(|it| it.to_bytes()).unwrap_or_default()))
     }
 }
 
@@ -221,14 +238,37 @@ fn retry_after(headers: &HeaderMap, now: Timestamp) -> Option<Duration> {
     Some(pause?.min(PAUSE_MAX))
 }
 
-fn classify_status(status: StatusCode, is_path_fixed: bool) -> Result<Outcome> {
-    let text = || format!("the service returned {status}");
+/// The full text quotes the response without `secrets`. The redacted one quotes only known phrases.
+fn describe_error(status: StatusCode, body: &[u8], secrets: &[String]) -> Sensitive {
+    let mut body = String::from_utf8_lossy(body).into_owned();
+    for secret in secrets.iter().filter(|it| !it.is_empty()) {
+        // A JSON response escapes quotes and backslashes.
+        let escaped = secret.replace('\\', r"\\").replace('"', "\\\"");
+        body = body.replace(&escaped, REDACTED).replace(secret, REDACTED);
+    }
+    let with = |detail: &str| match detail {
+        "" => format!("the service returned {status}"),
+        _ => format!("the service returned {status}: {detail}"),
+    };
+    Sensitive::new(with(&known_phrase(&body, &PHRASES).unwrap_or_default()), with(body.trim()))
+}
+
+fn classify_status(
+    status: StatusCode,
+    reason: impl Fn() -> Sensitive,
+    is_batched: bool,
+    is_path_fixed: bool,
+) -> Result<Outcome> {
     match status.as_u16() {
         200..300 => Ok(Outcome::Delivered),
-        400 | 413 | 422 => Ok(Outcome::refused(text())),
-        401 | 407 | 408 | 421 | 423 | 425 | 429 | 502..=504 => Err(Failure::Source(text())),
+        // Databases also return it for a mistake in the URL.
+        400 if is_batched => Ok(Outcome::ambiguous(reason(), true)),
+        400 | 413 | 422 => Ok(Outcome::refused(reason())),
+        401 | 407 | 408 | 421 | 423 | 425 | 429 | 502..=504 => {
+            Err(Failure::Source(reason().to_string()))
+        }
         // One of several backends may be failing, or lack a statically configured path.
-        other => Ok(Outcome::ambiguous(text(), other < 500 && !is_path_fixed)),
+        other => Ok(Outcome::ambiguous(reason(), other < 500 && !is_path_fixed)),
     }
 }
 

@@ -6,7 +6,7 @@ use std::thread::{self, ThreadId};
 
 use broker_config::{HttpMethod, HttpSink, Secret, SinkSpec};
 use broker_integration_spec::{HttpRequest, Request};
-use broker_sinks::{Item, Sink};
+use broker_sinks::{Item, Outcome, Sink};
 use test_servers::{Proxy, Web};
 
 use crate::support::*;
@@ -22,6 +22,8 @@ fn start(config: HttpSink) -> (Web, Seen, Sink) {
         shared.lock().unwrap().push((request.clone(), thread::current().id()));
         match request.body.as_str() {
             "long" => (200, "x".repeat(1 << 20)),
+            "[400]" => (400, r#"{"error": "database is required"}"#.into()),
+            "echo" => (422, format!("unknown site 7: {} {:?}", request.path, request.headers)),
             body if body.contains("bad") => (422, String::new()),
             body => (body.parse().unwrap_or(200), String::new()),
         }
@@ -152,6 +154,32 @@ async fn a_rejected_array_is_bisected_until_its_bad_elements_are_isolated() {
         seen.lock().unwrap().iter().map(|(r, _)| r.headers["idempotency-key"].clone()).collect();
     assert_eq!(bodies(&seen), [r#"[1,"bad"]"#, "[1]", r#"["bad"]"#, "[4]"]);
     assert_eq!(keys.len(), 4);
+}
+
+#[tokio::test]
+async fn status_400_for_a_batch_may_be_a_mistake_in_the_url() {
+    let (_web, _, sink) = start(HttpSink { json_array: true, ..HttpSink::default() });
+    expect(&sink, &[post("400")], &["Doubted…400 Bad Request: database is required"]).await;
+}
+
+#[tokio::test]
+async fn a_rejection_quotes_the_response_without_the_credentials() {
+    let secret = |text: &str| Some(Secret::from(text));
+    let (username, password, query) = (secret("a"), secret("b"), secret("token=s3cret"));
+    for config in [
+        HttpSink { username, password, ..HttpSink::default() },
+        HttpSink { bearer_token: secret("s3cret\"ly"), ..HttpSink::default() },
+        HttpSink { headers: [("key".into(), "Token s3cret".into())].into(), ..HttpSink::default() },
+        HttpSink { query, ..HttpSink::default() },
+    ] {
+        let (_web, _, sink) = start(config);
+        let outcomes = write(&sink, &[post("echo")], true).await;
+        let [Outcome::Refused(reason)] = &outcomes[..] else { panic!("{outcomes:?}") };
+        let full = reason.reveal();
+        assert!(full.contains("unknown site 7") && full.contains("[redacted]"), "{full}");
+        assert!(!full.contains("s3cret") && !full.contains("YTpi"), "{full}");
+        assert_eq!(reason.redacted(), "the service returned 422 Unprocessable Entity");
+    }
 }
 
 #[tokio::test]
