@@ -34,7 +34,8 @@ binaries=${BINARIES:-$target/release}
 operator=${E2E_OPERATOR:-$binaries/mqtt-operator}
 [ -n "${BINARIES:-}" ] || "$cargo" build --workspace --release "${programs[@]}"
 built=()
-image() { ./images/build.sh "$1" "$prefix/$2"; built+=("$prefix/$2"); }
+# With the umask of a hardened host, on which the images must not depend.
+image() { (umask 077; ./images/build.sh "$1" "$prefix/$2"); built+=("$prefix/$2"); }
 make --no-print-directory chart
 image "$binaries/mqtt-broker" "mqtt-broker:$next"
 image "$binaries/mqtt-broker" "mqtt-broker:$version"

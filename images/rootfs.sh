@@ -6,6 +6,8 @@ binary=${1:?usage: images/rootfs.sh BINARY DIR} root=${2:?usage: images/rootfs.s
 [ -x "$binary" ] || { echo "$binary is not there: run 'make build' first" >&2; exit 1; }
 "$(dirname "$0")/has-console.sh" "$binary"
 
+# COPY keeps the modes, and the image's user owns none of these files.
+umask 022
 rm -rf "$root"
 mkdir -p "$root"/{usr/local/bin,etc/ssl/certs,tmp,var/lib/dunlin}
 install -m 755 "$binary" "$root/usr/local/bin/$(basename "$binary")"
