@@ -2008,7 +2008,7 @@ spec:
                       rule: "!has(self.oidc) || has(self.externalURL)"
                 discovery:
                   default: "dns"
-                  description: "Invalid peer discovery settings."
+                  description: "How brokers find each other."
                   enum:
                     - "dns"
                     - "kubernetes"

@@ -163,7 +163,7 @@ pub struct MqttClusterSpec {
     /// Broker behaviour without a quorum.
     #[serde(default)]
     pub partition_policy: PartitionPolicy,
-    /// Invalid peer discovery settings.
+    /// How brokers find each other.
     #[serde(default)]
     pub discovery: Discovery,
     /// Deprecated: it has no effect and is immutable. Omit it.
