@@ -96,6 +96,13 @@ fn each_protocol_gets_its_kind_of_route_and_its_host_names_in_the_certificate() 
 }
 
 #[test]
+fn the_route_of_an_http_listener_outlasts_the_longest_wait_for_a_reply() {
+    let routes = routes::build(&validated(&SPEC.replace("protocol: ws,", "protocol: http,")));
+    let timeouts = routes.iter().filter_map(|it| it["spec"]["rules"][0].get("timeouts"));
+    assert_eq!(Vec::from_iter(timeouts), [&json!({"request": "75s"})]);
+}
+
+#[test]
 fn only_the_route_status_of_the_current_generation_counts() {
     let reason = |conditions: &[(&str, &str, i64)]| {
         let condition = |(type_, status, at): &(&str, &str, i64)| json!({"type": type_, "status": status, "observedGeneration": at});
