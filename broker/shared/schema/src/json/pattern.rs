@@ -145,9 +145,10 @@ impl Pattern {
             pay(text.len());
             return matches!(dfa.try_search_fwd(&Input::new(text).earliest(true)), Ok(Some(_)));
         }
-        pay(8 + self.nfa.states().len() / 16);
-        let (mut visited_at, mut states, mut next) =
-            (vec![u32::MAX; self.nfa.states().len()], Vec::new(), Vec::new());
+        // One bit per state, because a Unicode class with a count has tens of thousands.
+        let mut visited = vec![0_u64; self.nfa.states().len().div_ceil(64)];
+        pay(8 + visited.len() / 8);
+        let (mut dirty_words, mut states, mut next) = (Vec::new(), Vec::new(), Vec::new());
         for at in 0..=text.len() {
             // A match starts at a character boundary.
             let may_start = !self.nfa.is_always_start_anchored()
@@ -156,9 +157,13 @@ impl Pattern {
             pay(1);
             while let Some(id) = states.pop() {
                 pay(1);
+                let (word, bit) = (id.as_usize() / 64, 1 << (id.as_usize() % 64));
+                if visited[word] & bit != 0 {
+                    continue;
+                }
+                visited[word] |= bit;
+                dirty_words.push(word);
                 match self.nfa.state(id) {
-                    _ if std::mem::replace(&mut visited_at[id.as_usize()], at as u32)
-                        == at as u32 => {}
                     State::Match { .. } => return true,
                     State::ByteRange { trans } => {
                         next.extend(trans.matches(text, at).then_some(trans.next))
@@ -173,6 +178,7 @@ impl Pattern {
                     State::Fail => {}
                 }
             }
+            dirty_words.drain(..).for_each(|word| visited[word] = 0);
             std::mem::swap(&mut states, &mut next);
         }
         false

@@ -135,3 +135,11 @@ fn a_violation_displays_only_the_keys_that_the_schema_declares() {
         schema.check("a", row[1].as_bytes(), &super::meter()).unwrap_err().to_string()
     });
 }
+
+#[test]
+fn many_short_strings_fit_a_pattern_for_the_letters_of_any_script() {
+    let source = r#"{"items": {"pattern": "^[\\p{L} ]{1,50}$"}}"#;
+    let names = |name| serde_json::json!(vec![name; 2_000]).to_string();
+    assert_eq!(verdict(source, names("Pump house north")), "fits");
+    assert!(verdict(source, names("Pump house 7")).contains("does not match"));
+}
