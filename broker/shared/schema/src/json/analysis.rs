@@ -26,8 +26,6 @@ const PARSING_PRICE: usize = 16;
 const BASE: &str = "dunlin://schema/root";
 const DRAFTS: &str = "is not a known draft; use https://json-schema.org/draft/2020-12/schema, or \
     the URI of draft 2019-09, 7, 6 or 4";
-const DANGLING: &str = "does not resolve to a schema. URLs are not fetched: put the target in the \
-                        same ConfigMap or directory, under that name";
 
 /// A schema's cost estimates and warnings.
 #[derive(Debug, Default)]
@@ -92,7 +90,7 @@ impl Analysis {
                 let reference = &schema[keyword];
                 let Some(address) = reference.as_str() else { continue };
                 let found = resolver.lookup(address).ok().filter(|to| is_schema(to.contents()));
-                let target = found.ok_or_else(|| document.error_at_value(reference, DANGLING))?;
+                let target = found.ok_or_else(|| document.error_at_value(reference, &dangling(address)))?;
                 applied.push((target.contents(), reference));
                 waiting.push(target.into_inner());
             }
@@ -139,6 +137,19 @@ fn constrains_strings(
         || ["then", "else"].iter().all(|keyword| schema.get(keyword).is_some_and(&mut does));
     known.insert(key, result);
     result
+}
+
+/// The fault of a reference without a target.
+fn dangling(reference: &str) -> String {
+    let address = reference.split('#').next().unwrap_or_default();
+    let advice = match address.rsplit('/').next().filter(|_| !address.starts_with("dunlin:")) {
+        None | Some("") => "correct the part after #".to_owned(),
+        Some(file) => format!(
+            "URLs are not fetched, so put {} in the same ConfigMap or directory",
+            format!("{file:.100}").escape_debug()
+        ),
+    };
+    format!("does not resolve to a schema: {advice}")
 }
 
 fn is_schema(value: &Value) -> bool {

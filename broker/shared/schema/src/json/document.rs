@@ -1,6 +1,7 @@
 //! Parses a JSON or YAML definition, and maps its values to source positions.
 
 use broker_config::text_decoding;
+use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 use serde_json::{Map, Value};
 use serde_saphyr::UserMessageFormatter;
 use serde_saphyr::granit_parser::{Event, Parser};
@@ -166,6 +167,21 @@ fn find(
     }?;
     path.insert(0, first);
     Some(path)
+}
+
+/// Percent-encodes the characters of references' fragments that a URI may not contain.
+/// Generators write names such as `Reading<number>` as they are.
+pub(super) fn encode_references(definition: &mut Value) {
+    const INVALID: &AsciiSet = &CONTROLS
+        .add(b' ').add(b'"').add(b'#').add(b'<').add(b'>').add(b'[').add(b']')
+        .add(b'\\').add(b'^').add(b'`').add(b'{').add(b'|').add(b'}');
+    each_subschema(definition, &mut |schema| {
+        if let Some(Value::String(reference)) = schema.get_mut("$ref")
+            && let Some((address, fragment)) = reference.split_once('#')
+        {
+            *reference = format!("{address}#{}", utf8_percent_encode(fragment, INVALID));
+        }
+    });
 }
 
 /// Visits every object of a definition that may be a subschema, outermost first.

@@ -73,6 +73,7 @@ impl JsonSchema {
     ) -> Result<Self, CompileError> {
         let mut document = Document::read(source)?;
         pattern::normalise_all(&mut document.value);
+        document::encode_references(&mut document.value);
         let analysis = Analysis::of(&document)?;
         let options = jsonschema::options_for::<Metered>()
             .offline()

@@ -68,6 +68,7 @@ fn a_reference_reaches_no_file_and_no_network() {
             found.starts_with("line 2, column 9: items.$ref does not resolve to a schema"),
             "{found}"
         );
+        assert_eq!(found.contains("put a.json in"), address.contains("a.json"), "{found}");
     }
     let found = mistake(&format!("$schema: '{web}'"));
     assert!(found.starts_with("line 1, column 10: $schema is not a known draft"), "{found}");

@@ -143,3 +143,11 @@ fn many_short_strings_fit_a_pattern_for_the_letters_of_any_script() {
     assert_eq!(verdict(source, names("Pump house north")), "fits");
     assert!(verdict(source, names("Pump house 7")).contains("does not match"));
 }
+
+#[test]
+fn a_reference_finds_a_definition_whose_name_is_not_percent_encoded() {
+    for name in ["Größe", "温度", "Pipe size", "Reading<number>", "List[int]"] {
+        let source = format!(r##"{{"$defs": {{"{name}": {{"type": "number"}}}}, "items": {{"$ref": "#/$defs/{name}"}}}}"##);
+        assert_eq!(["[1]", "[true]"].map(|it| verdict(&source, it) == "fits"), [true, false], "{name}");
+    }
+}
