@@ -118,6 +118,29 @@ fn brokers_stay_ready_while_their_quorum_depends_on_a_hung_disk() {
     });
 }
 
+#[test]
+fn a_leader_with_a_hung_disk_keeps_leading_while_no_successor_could_be_elected() {
+    SimRuntime::with_seed(1).block_on(async {
+        let ((cluster, _), numbers) = (three_voters().await, Numbers::default());
+        policy::establish(&cluster).await;
+        // The pauses shift the stall against the brokers' timers.
+        for (count, millis) in [2, 3].into_iter().flat_map(|it| [0, 250, 500, 750].map(|ms| (it, ms))) {
+            let places = leader_first(&cluster).await;
+            sleep(Duration::from_millis(millis)).await;
+            let hang = |is_hung| {
+                places[..count].iter().for_each(|it| cluster.disk(*it).volume().is_hung = is_hung);
+            };
+            hang(true);
+            assert!(!serves(&cluster, places[0], 0, &numbers).await);
+            sleep(2 * RECOVERY).await;
+            assert!(cluster.nodes().iter().all(|it| it.is_ready() && it.hub.is_alive()), "{count}");
+            hang(false);
+            sleep(RECOVERY).await;
+            assert!(serves(&cluster, places[0], 0, &numbers).await);
+        }
+    });
+}
+
 /// Connects a publisher and a subscriber to the two followers, whose link then fails for a while.
 async fn clients_across_an_outage(outage: Duration) -> (Script, Script) {
     let ((cluster, _), numbers) = (three_voters().await, Numbers::default());

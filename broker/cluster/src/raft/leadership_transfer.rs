@@ -5,6 +5,7 @@ use std::cmp::Reverse;
 use std::time::Duration;
 
 use broker_core::types::NodeId;
+use futures::future::join_all;
 use openraft::AsyncRuntime;
 use openraft::raft::TransferLeaderRequest;
 
@@ -26,6 +27,10 @@ const ONE_WAY_CHECKS: u32 = 2;
 
 /// The same after an outage in both directions, when the followers may be in their longest backoff.
 const ONE_WAY_CHECKS_AFTER_OUTAGE: u32 = 6;
+
+/// The checks in a row that must find the disk hung. By then, followers whose disks have stalled at
+/// the same time have noticed that too.
+const HUNG_CHECKS: u32 = 3;
 
 impl<E: Environment> RaftGroup<E> {
     /// Transfers leadership to `to`, or to the most up-to-date voter. The status shows the result.
@@ -50,10 +55,11 @@ impl<E: Environment> RaftGroup<E> {
 
     /// Transfers leadership, once per term, if this node's disk or links would stall the cluster.
     pub(super) async fn step_down_when_impaired(self) {
-        let (mut checks_left, mut transferred_term) = (ONE_WAY_CHECKS, None);
+        let (mut checks_left, mut hung_checks, mut transferred_term) = (ONE_WAY_CHECKS, 0_u32, None);
         loop {
             let pressure_changed = self.peer_disks.own_pressure_changed.notified();
             let _ = E::Runtime::timeout(CHECK_INTERVAL, pressure_changed).await;
+            hung_checks = if self.stores.writer.is_hung() { hung_checks.saturating_add(1) } else { 0 };
             let status = self.raft.is_leader().then(|| self.status());
             checks_left = match status.as_ref().filter(|it| !has_quorum_links(&self.links, it)) {
                 None => ONE_WAY_CHECKS,
@@ -67,7 +73,7 @@ impl<E: Environment> RaftGroup<E> {
             let voters = status.members.iter().filter(|it| it.is_voter).count();
             let reason = if checks_left == 0 {
                 "most voters cannot connect to this broker"
-            } else if self.stores.writer.is_hung() && to.len() > voters / 2 {
+            } else if hung_checks >= HUNG_CHECKS && self.count_able(&to).await > voters / 2 {
                 // It cannot store a vote, so the others must be a majority.
                 "the disk is hung"
             } else if self.stores.is_disk_low() {
@@ -81,6 +87,12 @@ impl<E: Environment> RaftGroup<E> {
                 transferred_term = Some(status.term);
             }
         }
+    }
+
+    /// How many of these voters could store a vote.
+    async fn count_able(&self, voters: &[NodeId]) -> usize {
+        let probes = voters.iter().map(|node| can_lead::<E>(&self.links, *node));
+        join_all(probes).await.into_iter().filter(|is_able| *is_able).count()
     }
 }
 
