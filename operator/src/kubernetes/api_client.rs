@@ -9,9 +9,12 @@ use std::time::Duration;
 use http::header::{CONNECTION, HeaderValue};
 use http::{Request, Response, Uri};
 use http_body_util::BodyExt as _;
+use jiff::Timestamp;
 use kube::client::Body;
 use kube::{Client, Config};
 use tower::{BoxError, service_fn};
+
+use super::clock::{Clock, ClockSkew};
 
 /// The timeout for a request, or for a watch to start. It is shorter than the Lease renewal
 /// deadline.
@@ -48,6 +51,20 @@ pub fn clients(config: &Config) -> Result<Clients, kube::Error> {
     Ok(Clients { work, lease: Client::try_from(lease)? })
 }
 
+/// Returns a client that tracks the API server's clock, and that clock.
+pub(super) fn with_server_clock(client: Client) -> (Client, Clock) {
+    let (namespace, skew) = (client.default_namespace().to_owned(), ClockSkew::default());
+    let clock = skew.clone().clock();
+    let service = service_fn(move |request: Request<Body>| {
+        let (client, skew) = (client.clone(), skew.clone());
+        async move {
+            let response = client.send(request).await;
+            response.inspect(|it| skew.observe(it.headers(), Timestamp::now()))
+        }
+    });
+    (Client::new(service, namespace), clock)
+}
+
 /// Routes watches and other requests to separate clients, and applies a timeout to both.
 fn with_timeouts(requests: Client, watches: Client) -> Client {
     let namespace = requests.default_namespace().to_owned();
@@ -76,6 +93,7 @@ fn is_watch(uri: &Uri) -> bool {
 #[cfg(test)]
 mod tests {
     use std::convert::Infallible;
+    use std::future::ready;
 
     use futures::{StreamExt as _, TryStreamExt as _, stream};
     use http_body::Frame;
@@ -118,6 +136,19 @@ mod tests {
             let error = listed.expect("an end").unwrap_err();
             assert!(started.elapsed() < grace());
             assert!(error.to_string().contains("did not respond within 8 s"), "{error}");
+        }
+    }
+
+    #[tokio::test]
+    async fn the_clock_follows_the_api_server_in_both_directions() {
+        for year in [1999, 2099] {
+            let date = format!("01 Jul {year} 00:00:00 GMT");
+            let answer = move |_: Request<Body>| {
+                ready(Response::builder().header("date", &date).body(Body::empty()))
+            };
+            let (client, clock) = with_server_clock(Client::new(service_fn(answer), "default"));
+            client.send(Request::new(Body::empty())).await.unwrap();
+            assert!(clock.now().to_string().starts_with(&year.to_string()), "{clock:?}");
         }
     }
 

@@ -4,7 +4,7 @@ use anyhow::Context as _;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::watch;
 
-use super::api_client::clients;
+use super::api_client::{Clients, clients, with_server_clock};
 use super::run::{Options, run};
 use super::scope::Settings;
 use crate::args::RunArgs;
@@ -33,7 +33,8 @@ async fn serve(args: &RunArgs) -> anyhow::Result<()> {
     let config = super::kubeconfig::load(None, None).await.context(
         "cannot find Kubernetes: run inside a cluster, set KUBECONFIG, or use `mqtt-operator local up`",
     )?;
-    let clients = clients(&config).context("cannot create the Kubernetes clients")?;
+    let Clients { work, lease } = clients(&config).context("cannot create the Kubernetes clients")?;
+    let (work, clock) = with_server_clock(work);
     let metrics = Metrics::new().context("cannot set up metrics")?;
     let readiness = Readiness::default();
     let health = health::serve(args.http_listen, metrics.clone(), readiness.clone());
@@ -51,7 +52,7 @@ async fn serve(args: &RunArgs) -> anyhow::Result<()> {
             rollout_limiter: super::RolloutLimiter::new(args.concurrent_rollouts),
             signs_personal_certificates: args.personal_certificates,
             assigns_users: args.assigned_users,
-            clock: super::Clock::system(),
+            clock,
         },
         namespaces: args.watch_namespaces.clone(),
         lease: Some(super::lease::LEASE.into()),
@@ -59,7 +60,7 @@ async fn serve(args: &RunArgs) -> anyhow::Result<()> {
     let (stop, stopped) = watch::channel(false);
     let signals = tokio::spawn(wait_for_signal(stop));
     let outcome = tokio::select! {
-        outcome = run(clients, options, metrics, readiness, stopped) => outcome,
+        outcome = run(Clients { work, lease }, options, metrics, readiness, stopped) => outcome,
         outcome = health => {
             outcome.with_context(|| format!("cannot serve health and metrics at {}", args.http_listen))
         }
