@@ -23,7 +23,7 @@ use crate::schema;
 #[serde(rename_all = "camelCase")]
 #[non_exhaustive]
 pub struct Console {
-    /// The broker and Service port; default: 8445, or a free port in local mode.
+    /// The brokers' port, and the default of `service.port`; default: 8445, or a free port in local mode.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub port: Option<i32>,
     /// The protocol. `https` uses the brokers' server certificate.

@@ -17,6 +17,8 @@ use crate::schema;
      "message": "externalTrafficPolicy needs service.type NodePort or LoadBalancer"},
     {"rule": "!has(self.loadBalancerClass) || (has(self.type) && self.type == 'LoadBalancer')",
      "message": "loadBalancerClass needs service.type LoadBalancer"},
+    {"rule": "!has(self.loadBalancerSourceRanges) || (has(self.type) && self.type == 'LoadBalancer')",
+     "message": "loadBalancerSourceRanges needs service.type LoadBalancer"},
 ]))]
 #[serde(rename_all = "camelCase")]
 #[non_exhaustive]
@@ -24,6 +26,14 @@ pub struct ListenerService {
     /// The Service's type.
     #[serde(default, rename = "type")]
     pub type_: ServiceType,
+    /// The port that clients connect to, such as 443; default: the brokers' port.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 1, max = 65535))]
+    pub port: Option<i32>,
+    /// A listener whose Service also gets this port, so that both use one load balancer.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 15))]
+    pub shared_with: Option<String>,
     /// The node port; default: allocated by Kubernetes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 65535))]
@@ -32,6 +42,14 @@ pub struct ListenerService {
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     #[schemars(schema_with = "schema::annotations")]
     pub annotations: BTreeMap<String, String>,
+    /// Service labels. The operator's own labels take precedence.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    #[schemars(schema_with = "schema::labels")]
+    pub labels: BTreeMap<String, String>,
+    /// The CIDRs of the clients that the load balancer admits; default: all.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(schema_with = "schema::networks")]
+    pub load_balancer_source_ranges: Vec<String>,
     /// `Local` preserves the client's address, by routing only to nodes that run a broker; default:
     /// Cluster.
     #[serde(default, skip_serializing_if = "Option::is_none")]

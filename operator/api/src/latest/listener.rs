@@ -28,7 +28,7 @@ use crate::schema::bounded;
     {"rule": "!self.name.endsWith('brokers')",
      "message": "a listener's name must not end with brokers, which is reserved for the headless Service"},
     {"rule": "self.port >= 1024 && self.port <= 65535 && !(self.port in [7883, 8443])",
-     "message": "port must be from 1024 to 65535, and neither 7883 (between brokers) nor 8443 (admin API)"},
+     "message": "port must be from 1024 to 65535, and neither 7883 (between brokers) nor 8443 (admin API); service.port can be any port"},
     {"rule": "!has(self.proxy) || !has(self.proxy.forwardedHeader) || \
          (has(self.protocol) && !(self.protocol in ['mqtt', 'mqtts']))",
      "message": "forwardedHeader needs WebSocket or HTTP: use proxy.protocol"},
@@ -46,7 +46,7 @@ pub struct Listener {
     /// https).
     #[serde(default)]
     pub protocol: Protocol,
-    /// The broker and Service port.
+    /// The brokers' port, and the default of `service.port`.
     pub port: i32,
     /// Allowed authentication methods; default: password, plus x509 with TLS.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -113,6 +113,12 @@ impl Listener {
             gateway: None,
             limits: ListenerLimits::default(),
         }
+    }
+
+    /// The port of its Service.
+    #[must_use]
+    pub fn service_port(&self) -> i32 {
+        self.service.port.unwrap_or(self.port)
     }
 
     /// Returns the configured or default authentication methods.

@@ -56,19 +56,58 @@ fn older_brokers_get_no_key_that_they_would_reject() {
     }
 }
 
-#[test]
-fn a_service_gets_its_traffic_policy_class_and_families() {
-    let cluster = validated(SPEC);
+/// The Services of the listeners, enrolment and the console.
+fn services(cluster: &ValidatedCluster) -> Value {
     let facts = BuildFacts {
         replicas: 3,
-        configuration: render(&cluster, &Placement::kubernetes(&cluster)).unwrap(),
+        configuration: render(cluster, &Placement::kubernetes(cluster)).unwrap(),
         trust: TrustAnchors::default(),
         accepted: String::new(),
         existing_volume_size: None,
         has_default_requests: true,
         derives_workers: true,
     };
-    let spec = json!(build(&cluster, &facts).listener_services[0].spec);
+    json!(build(cluster, &facts).listener_services)
+}
+
+const SHARED: &str = "{version: 0.4.0, listeners: [
+    {name: tls, port: 8883, service: {type: LoadBalancer, nodePort: 30883,
+      loadBalancerSourceRanges: [192.0.2.0/24], labels: {team: iot, app.kubernetes.io/instance: x}}},
+    {name: web, port: 8084, protocol: wss, service: {port: 443, sharedWith: tls},
+     gateway: {name: edge, hostnames: [mqtt.example]}}]}";
+
+#[test]
+fn two_listeners_share_a_load_balancer_and_one_has_port_443() {
+    let cluster = validated(SHARED);
+    let (services, web) = (services(&cluster), &cluster.listeners[1]);
+    let ports = |at: usize| {
+        let all = services[at]["spec"]["ports"].as_array().unwrap().iter();
+        Value::from_iter(all.map(|it| json!([it["port"], it["targetPort"], it["nodePort"]])))
+    };
+    assert_eq!(ports(0), json!([[8883, 8883, 30883], [443, 8084, null]]));
+    assert_eq!(ports(1), json!([[443, 8084, null]]));
+    assert_eq!(services[0]["spec"]["loadBalancerSourceRanges"], json!(["192.0.2.0/24"]));
+    let labels = &services[0]["metadata"]["labels"];
+    assert_eq!([&labels["team"], &labels["app.kubernetes.io/instance"]], ["iot", "fleet"]);
+    assert_eq!(cluster.listener_address(web), "fleet-web.iot.svc:443");
+    assert_eq!(routes::build(&cluster)[0]["spec"]["rules"][0]["backendRefs"][0]["port"], 443);
+}
+
+#[test]
+fn a_shared_service_must_exist_and_have_the_port_free() {
+    for (from, to, advice) in [
+        ("sharedWith: tls", "sharedWith: tsl", "\"tsl\" must be another listener"),
+        ("sharedWith: tls", "sharedWith: web", "\"web\" must be another listener"),
+        ("port: 443", "port: 8883", "already has port 8883"),
+    ] {
+        let problems = validate(&cluster(&SHARED.replace(from, to)), &facts()).unwrap_err();
+        assert!(problems[0].message.contains(advice), "{problems:?}");
+    }
+}
+
+#[test]
+fn a_service_gets_its_traffic_policy_class_and_families() {
+    let spec = &services(&validated(SPEC))[0]["spec"];
     let fields = ["externalTrafficPolicy", "loadBalancerClass", "ipFamilyPolicy", "ipFamilies"];
     let expected = json!(["Local", "a/b", "RequireDualStack", ["IPv6", "IPv4"]]);
     assert_eq!(json!(fields.map(|field| &spec[field])), expected);

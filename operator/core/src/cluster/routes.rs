@@ -64,7 +64,7 @@ fn route(kind: &str, gateway: &GatewayRef, service: &str, port: &Listener) -> Va
             parent[field] = json!(value);
         }
     }
-    let mut rule = json!({"backendRefs": [{"name": service, "port": port.port}]});
+    let mut rule = json!({"backendRefs": [{"name": service, "port": port.service_port()}]});
     // A request may wait 60 seconds for a device's reply, but Envoy's default timeout is 15.
     if port.protocol == Protocol::Http && port.name != CONSOLE {
         rule["timeouts"] = json!({"request": "75s"});

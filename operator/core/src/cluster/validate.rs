@@ -159,7 +159,7 @@ impl ValidatedCluster {
     #[must_use]
     pub fn listener_address(&self, listener: &Listener) -> String {
         let service = self.names.listener_service(&listener.name);
-        format!("{service}.{}.svc:{}", self.namespace, listener.port)
+        format!("{service}.{}.svc:{}", self.namespace, listener.service_port())
     }
 
     /// The name by which the operator reaches a broker's admin API.
@@ -209,6 +209,7 @@ pub fn validate(
     problems.extend(super::enrolment::check(&validated));
     problems.extend(super::console::check(&validated));
     problems.extend(super::proxies::check(&validated));
+    problems.extend(super::build::check_services(&validated));
     problems.extend(check_resources(&validated));
     if let Err(problem) = configuration::render(&validated, &Placement::kubernetes(&validated)) {
         problems.push(problem);

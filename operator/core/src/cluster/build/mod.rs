@@ -3,6 +3,8 @@
 //! Secrets are excluded, because the certificate plan generates their keys. [`super::ClusterNames`]
 //! has their names.
 
+pub(super) use service::check_services;
+
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::{ConfigMap, Service, ServiceAccount};
 use k8s_openapi::api::networking::v1::NetworkPolicy;
