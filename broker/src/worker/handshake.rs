@@ -174,7 +174,8 @@ async fn upgrade_websocket<S: AsyncRead + AsyncWrite + Unpin>(
     match result {
         Ok(()) => Ok((stream, Some(Box::default()), client)),
         Err(error) if is_plain_health_check(&error, start) => {
-            let status = if worker.is_stopping.get() { "503 Service Unavailable" } else { "200 OK" };
+            let status =
+                if worker.is_stopping.get() { "503 Service Unavailable" } else { "200 OK" };
             let head =
                 format!("HTTP/1.1 {status}\r\ncontent-length: 0\r\nconnection: close\r\n\r\n");
             // The load balancer may already have disconnected.

@@ -175,9 +175,11 @@ fn a_websocket_listener_answers_the_health_checks_of_load_balancers() {
         ("GET /mqtt HTTP/1.1", false),
         ("POST / HTTP/1.1", false),
     ] {
-        let (mut tcp, mut response) = (connect_tcp(address(&node.places[2])).unwrap(), String::new());
+        let (mut tcp, mut response) =
+            (connect_tcp(address(&node.places[2])).unwrap(), String::new());
         tcp.set_read_timeout(Some(DEADLINE)).unwrap();
-        tcp.write_all(format!("{line}\r\nhost: h\r\nconnection: close\r\n\r\n").as_bytes()).unwrap();
+        tcp.write_all(format!("{line}\r\nhost: h\r\nconnection: close\r\n\r\n").as_bytes())
+            .unwrap();
         tcp.read_to_string(&mut response).unwrap();
         assert_eq!(response.starts_with("HTTP/1.1 200 OK\r\n"), is_answered, "{line}: {response}");
     }

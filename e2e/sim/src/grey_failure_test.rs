@@ -124,7 +124,9 @@ fn a_leader_with_a_hung_disk_keeps_leading_while_no_successor_could_be_elected()
         let ((cluster, _), numbers) = (three_voters().await, Numbers::default());
         policy::establish(&cluster).await;
         // The pauses shift the stall against the brokers' timers.
-        for (count, millis) in [2, 3].into_iter().flat_map(|it| [0, 250, 500, 750].map(|ms| (it, ms))) {
+        for (count, millis) in
+            [2, 3].into_iter().flat_map(|it| [0, 250, 500, 750].map(|ms| (it, ms)))
+        {
             let places = leader_first(&cluster).await;
             sleep(Duration::from_millis(millis)).await;
             let hang = |is_hung| {

@@ -164,10 +164,9 @@ impl Role {
         // The kubelet replaces the token before it expires.
         let token = tokio::fs::read_to_string(token_file).await;
         let token = token.map_err(|error| missing(format!("cannot read {token_file}: {error}")))?;
-        let response =
-            s3_http_retry::send(&self.client, self.issuer.build_request(token.trim()))
-                .await
-                .map_err(broken)?;
+        let response = s3_http_retry::send(&self.client, self.issuer.build_request(token.trim()))
+            .await
+            .map_err(broken)?;
         let (status, answer) =
             (response.status(), s3_http_retry::read_body(response).await.map_err(broken)?);
         if status.is_client_error() {

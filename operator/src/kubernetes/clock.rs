@@ -50,7 +50,9 @@ impl ClockSkew {
         let Some(date) = date.and_then(|it| jiff::fmt::rfc2822::parse(it).ok()) else { return };
         let seconds = date.timestamp().duration_since(now).as_secs();
         let seconds = if seconds.abs() > SKEW_SECONDS_MAX { seconds } else { 0 };
-        if (self.0.swap(seconds, Ordering::Relaxed) - seconds).abs() > SKEW_SECONDS_MAX && seconds != 0 {
+        if (self.0.swap(seconds, Ordering::Relaxed) - seconds).abs() > SKEW_SECONDS_MAX
+            && seconds != 0
+        {
             tracing::warn!(seconds, "using the API server's clock, which differs from this node's");
         }
     }

@@ -33,7 +33,8 @@ async fn serve(args: &RunArgs) -> anyhow::Result<()> {
     let config = super::kubeconfig::load(None, None).await.context(
         "cannot find Kubernetes: run inside a cluster, set KUBECONFIG, or use `mqtt-operator local up`",
     )?;
-    let Clients { work, lease } = clients(&config).context("cannot create the Kubernetes clients")?;
+    let Clients { work, lease } =
+        clients(&config).context("cannot create the Kubernetes clients")?;
     let (work, clock) = with_server_clock(work);
     let metrics = Metrics::new().context("cannot set up metrics")?;
     let readiness = Readiness::default();

@@ -55,11 +55,13 @@ impl<E: Environment> RaftGroup<E> {
 
     /// Transfers leadership, once per term, if this node's disk or links would stall the cluster.
     pub(super) async fn step_down_when_impaired(self) {
-        let (mut checks_left, mut hung_checks, mut transferred_term) = (ONE_WAY_CHECKS, 0_u32, None);
+        let (mut checks_left, mut hung_checks, mut transferred_term) =
+            (ONE_WAY_CHECKS, 0_u32, None);
         loop {
             let pressure_changed = self.peer_disks.own_pressure_changed.notified();
             let _ = E::Runtime::timeout(CHECK_INTERVAL, pressure_changed).await;
-            hung_checks = if self.stores.writer.is_hung() { hung_checks.saturating_add(1) } else { 0 };
+            hung_checks =
+                if self.stores.writer.is_hung() { hung_checks.saturating_add(1) } else { 0 };
             let status = self.raft.is_leader().then(|| self.status());
             checks_left = match status.as_ref().filter(|it| !has_quorum_links(&self.links, it)) {
                 None => ONE_WAY_CHECKS,

@@ -90,7 +90,8 @@ impl Analysis {
                 let reference = &schema[keyword];
                 let Some(address) = reference.as_str() else { continue };
                 let found = resolver.lookup(address).ok().filter(|to| is_schema(to.contents()));
-                let target = found.ok_or_else(|| document.error_at_value(reference, &dangling(address)))?;
+                let target =
+                    found.ok_or_else(|| document.error_at_value(reference, &dangling(address)))?;
                 applied.push((target.contents(), reference));
                 waiting.push(target.into_inner());
             }

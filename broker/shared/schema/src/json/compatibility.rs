@@ -93,7 +93,8 @@ impl<'a> Side<'a> {
                 continue;
             }
             let target = part["$ref"].as_str().and_then(|address| address.strip_prefix('#'));
-            waiting.extend(target.map(|it| percent_decode_str(it).decode_utf8_lossy().into_owned()));
+            waiting
+                .extend(target.map(|it| percent_decode_str(it).decode_utf8_lossy().into_owned()));
             let count = part["allOf"].as_array().map_or(0, Vec::len);
             waiting.extend((0..count).map(|index| format!("{pointer}/allOf/{index}")));
             parts.push((pointer, part));

@@ -173,8 +173,19 @@ fn find(
 /// Generators write names such as `Reading<number>` as they are.
 pub(super) fn encode_references(definition: &mut Value) {
     const INVALID: &AsciiSet = &CONTROLS
-        .add(b' ').add(b'"').add(b'#').add(b'<').add(b'>').add(b'[').add(b']')
-        .add(b'\\').add(b'^').add(b'`').add(b'{').add(b'|').add(b'}');
+        .add(b' ')
+        .add(b'"')
+        .add(b'#')
+        .add(b'<')
+        .add(b'>')
+        .add(b'[')
+        .add(b']')
+        .add(b'\\')
+        .add(b'^')
+        .add(b'`')
+        .add(b'{')
+        .add(b'|')
+        .add(b'}');
     each_subschema(definition, &mut |schema| {
         if let Some(Value::String(reference)) = schema.get_mut("$ref")
             && let Some((address, fragment)) = reference.split_once('#')

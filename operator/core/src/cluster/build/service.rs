@@ -72,7 +72,8 @@ fn ports(cluster: &ValidatedCluster, owner: &Listener) -> Vec<ServicePort> {
 }
 
 fn client_port(cluster: &ValidatedCluster, listener: &Listener) -> ServicePort {
-    let app_protocol = match cluster.console.as_ref().filter(|_| listener.name == console::CONSOLE) {
+    let app_protocol = match cluster.console.as_ref().filter(|_| listener.name == console::CONSOLE)
+    {
         Some(spec) => Some(console::scheme(spec)),
         // Some Gateways upgrade to WebSocket only with this.
         None if listener.protocol == Protocol::Ws && listener.gateway.is_some() => {

@@ -147,7 +147,13 @@ fn many_short_strings_fit_a_pattern_for_the_letters_of_any_script() {
 #[test]
 fn a_reference_finds_a_definition_whose_name_is_not_percent_encoded() {
     for name in ["Größe", "温度", "Pipe size", "Reading<number>", "List[int]"] {
-        let source = format!(r##"{{"$defs": {{"{name}": {{"type": "number"}}}}, "items": {{"$ref": "#/$defs/{name}"}}}}"##);
-        assert_eq!(["[1]", "[true]"].map(|it| verdict(&source, it) == "fits"), [true, false], "{name}");
+        let source = format!(
+            r##"{{"$defs": {{"{name}": {{"type": "number"}}}}, "items": {{"$ref": "#/$defs/{name}"}}}}"##
+        );
+        assert_eq!(
+            ["[1]", "[true]"].map(|it| verdict(&source, it) == "fits"),
+            [true, false],
+            "{name}"
+        );
     }
 }
