@@ -39,6 +39,7 @@ mod identity_providers;
 mod idle;
 mod imported;
 mod integrations;
+mod load_balancers;
 mod lost_secrets;
 mod monitoring;
 mod namespace_deletion;

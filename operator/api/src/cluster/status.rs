@@ -65,7 +65,7 @@ pub struct MqttClusterStatus {
     /// The policy that every serving broker enforces.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub policy: Option<PolicyReport>,
-    /// Client endpoints.
+    /// Client endpoints: those inside Kubernetes, and then those of load balancers.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub endpoints: Vec<Endpoint>,
     /// Console URLs: the `spec.console` Service, or each broker in local mode.

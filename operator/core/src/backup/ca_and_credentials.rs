@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::user::SecretData;
 use crate::user::credentials::{
-    CA, CERTIFICATE, URI, stored_certificates_since, to_api_entries, with_cut_off,
+    CA, CERTIFICATE, EXTERNAL, URI, stored_certificates_since, to_api_entries, with_cut_off,
 };
 
 /// A private key in the CA Secret that survives renewals.
@@ -128,7 +128,7 @@ impl Identities {
 
 /// A user's Secret without the entries that the new cluster derives.
 fn entries_to_archive(user: &MqttUser, mut data: SecretData) -> Entries {
-    data.remove(URI);
+    data.retain(|key, _| key != URI && !EXTERNAL.contains(&key.as_str()));
     // A team can add to its Secrets, which must not make the cluster's backup too large.
     let bytes: usize = data.iter().map(|(key, value)| key.len() + value.len()).sum();
     if user.team().is_some() && bytes > TEAM_SECRET_BYTES_MAX {

@@ -46,10 +46,12 @@ impl ValidatedCluster {
         self.public_ports().into_iter().chain(self.console_port()).collect()
     }
 
-    /// The URL of the console's Service.
+    /// The URL of the console's load balancer, or else of its Service.
     pub(super) fn console_url(&self) -> Option<String> {
         let spec = self.console.as_ref().filter(|_| self.platform != Platform::Local)?;
-        Some(format!("{}://{}", scheme(spec), self.listener_address(&self.console_port()?)))
+        let port = self.console_port()?;
+        let external = self.external_addresses(&port).into_iter().next();
+        Some(format!("{}://{}", scheme(spec), external.unwrap_or(self.listener_address(&port))))
     }
 
     /// Removes the parts of `spec.console` that the brokers are too old for.

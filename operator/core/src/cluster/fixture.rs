@@ -22,8 +22,8 @@ pub(crate) fn facts() -> ClusterFacts {
             assigns_users: false,
         },
         cluster_domain: "cluster.local".into(),
-        has_authority_secret: false,
         is_bootstrapped: true,
+        ..ClusterFacts::default()
     }
 }
 

@@ -19,6 +19,7 @@ pub mod failure_status;
 #[cfg(test)]
 mod http_test;
 pub mod installed_crds;
+pub mod load_balancers;
 pub mod names;
 mod proxies;
 pub mod pvc_ownership;

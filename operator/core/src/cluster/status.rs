@@ -1,5 +1,7 @@
 //! Builds a cluster's status from the observed state. Pure.
 
+use std::iter::repeat;
+
 use broker_policy::digest::REVISION_DIGITS_SHOWN;
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
@@ -7,6 +9,7 @@ use operator_api::MqttClusterStatus;
 use operator_api::cluster::{BrokerReport, Endpoint, PlannedStep};
 
 use super::conditions::ConditionBuilder;
+use super::load_balancers::{self, LOAD_BALANCER_READY};
 use super::names::ClusterNames;
 use super::revocation_checks;
 use super::validate::{Platform, ValidatedCluster};
@@ -76,15 +79,14 @@ pub struct StatusInput<'a> {
     pub now: Timestamp,
 }
 
-/// The client endpoints inside Kubernetes.
+/// The client endpoints inside Kubernetes, followed by those of load balancers.
 #[must_use]
 pub fn kubernetes_endpoints(cluster: &ValidatedCluster) -> Vec<Endpoint> {
-    let endpoint = |listener: &operator_api::latest::Listener| Endpoint {
-        listener: listener.name.clone(),
-        address: cluster.listener_address(listener),
-    };
     let ports = cluster.public_ports();
-    ports.iter().map(endpoint).collect()
+    let internal = ports.iter().map(|it| (it, cluster.listener_address(it)));
+    let external = ports.iter().flat_map(|it| repeat(it).zip(cluster.external_addresses(it)));
+    let all = internal.chain(external);
+    all.map(|(port, address)| Endpoint { listener: port.name.clone(), address }).collect()
 }
 
 /// The status of a cluster.
@@ -137,6 +139,10 @@ pub fn build(input: &StatusInput<'_>) -> MqttClusterStatus {
     }
     set_conditions(&mut status.conditions, &found.all_conditions(), generation, input.now);
     set_conditions(&mut status.conditions, queues_fit(cluster).as_slice(), generation, input.now);
+    match load_balancers::condition(cluster).filter(|_| cluster.platform != Platform::Local) {
+        Some(finding) => set_conditions(&mut status.conditions, &[finding], generation, input.now),
+        None => status.conditions.retain(|condition| condition.type_ != LOAD_BALANCER_READY),
+    }
     if matches!(input.membership, Step::Refuse { reason: RefuseReason::QuorumLost, .. }) {
         crate::condition::mark_stalled(&mut status.conditions);
     }

@@ -15,10 +15,11 @@ use operator_api::{SecretKeyRef, measure};
 use super::build::pod_template::check_overlay;
 use super::configuration::{self, Placement};
 use super::console::CONSOLE;
+use super::load_balancers::LoadBalancerHosts;
 use super::names::ClusterNames;
 use super::server_certificates::{self, ServerChain};
 use super::{Problem, ProblemReason, authentication};
-use crate::cert_manager::cluster::{AUTHORITY_FIELD, pending_problem};
+use crate::cert_manager::cluster::{AUTHORITY_FIELD, external_ca_secret, pending_problem};
 use crate::enum_conversion::ToConfig;
 use crate::lenient_decode::is_dropped;
 use crate::policy::Editor;
@@ -52,6 +53,8 @@ pub struct ClusterFacts {
     pub has_authority_secret: bool,
     /// Whether the Raft group is bootstrapped. Until then there is no feature level to hold.
     pub is_bootstrapped: bool,
+    /// The addresses of its Services' load balancers.
+    pub load_balancer_hosts: LoadBalancerHosts,
 }
 
 /// A validated cluster spec: typed, complete and with all defaults filled in.
@@ -93,6 +96,8 @@ pub struct ValidatedCluster {
     pub storage: ValidatedStorage,
     /// The client listeners.
     pub listeners: Vec<Listener>,
+    /// The addresses of the Services' load balancers.
+    pub load_balancer_hosts: LoadBalancerHosts,
     /// The identity providers, in order.
     pub authentication: Vec<IdentitySource>,
     /// The audience of ServiceAccount tokens; `None` if pods cannot log in with them.
@@ -261,6 +266,7 @@ fn convert_spec(
             when_deleted: spec.storage.when_deleted,
         },
         listeners: spec.listeners.clone(),
+        load_balancer_hosts: facts.load_balancer_hosts.clone(),
         authentication: spec.authentication.clone(),
         token_audience: super::service_accounts::audience(cluster, &facts.platform),
         has_team_quotas: spec.allowed_namespaces.iter().any(|it| it.quota_percent.is_some()),
@@ -342,7 +348,7 @@ fn retained(spec: &Retained, read: &mut Reader) -> broker_config::Retained {
     }
 }
 
-/// The server certificate's names: the Services, each broker, and extra names from the spec.
+/// The server certificate's names: the Services and their load balancers, each broker, and extra names from the spec.
 fn server_names(
     cluster: &MqttCluster,
     names: &ClusterNames,
@@ -352,6 +358,10 @@ fn server_names(
     let listeners = cluster.spec.listeners.iter().map(|l| names.listener_service(&l.name));
     let mut all = cluster.spec.tls.subject_alt_names.clone();
     all.extend(super::routes::hostnames(&cluster.spec).cloned());
+    // The name constraints of an external CA may exclude these.
+    if external_ca_secret(cluster).is_none() {
+        all.extend(facts.load_balancer_hosts.values().flatten().cloned());
+    }
     // For `kubectl port-forward`.
     all.push("localhost".to_owned());
     let enrolment = cluster.spec.enrolment.iter().map(|_| names.listener_service(super::ENROLMENT));

@@ -9,6 +9,7 @@ use crate::cluster::BROKER_CANNOT_START;
 use crate::cluster::disk_clock_conditions::{
     CLOCKS_IN_SYNC, DATA_INTACT, DISK_SPACE_AVAILABLE, DISKS_RESPONSIVE,
 };
+use crate::cluster::load_balancers::LOAD_BALANCER_READY;
 use crate::cluster::routes::ROUTES_ACCEPTED;
 use crate::cluster::workload_faults::{POD_NOT_CREATED, STORAGE_CLASS_DIFFERS, VOLUME_DELETED};
 
@@ -125,7 +126,7 @@ fn classify_condition(condition: &Condition) -> Option<(Area, bool)> {
         (DATA_INTACT, _, "Repaired") => (Area::Host, false),
         ("LinksStable", "False", _) => (Area::Membership, true),
         ("CertificatesRenewed", "False", _) => (Area::Certificate, false),
-        (ROUTES_ACCEPTED, "False", _) => (Area::Spec, false),
+        (ROUTES_ACCEPTED | LOAD_BALANCER_READY, "False", _) => (Area::Spec, false),
         ("QueuesFit", "False", _) => (Area::Capacity, false),
         _ => return None,
     })

@@ -29,6 +29,8 @@ pub(super) const PASSWORD: &str = "password";
 pub(super) const PASSWORD_HASH: &str = "passwordHash";
 const SCRAM: &str = "scramCredential";
 pub(crate) const URI: &str = "uri";
+/// The entries with the address of a load balancer.
+pub(crate) const EXTERNAL: [&str; 3] = ["externalUri", "externalHost", "externalPort"];
 pub(crate) const CA: &str = "ca.crt";
 pub(crate) const CERTIFICATE: &str = "tls.crt";
 /// The start of the user's first certificate. Absent if that certificate predates this entry.
@@ -203,9 +205,37 @@ pub fn client_listener(
     cluster: &ValidatedCluster,
     method: AuthenticationMethod,
 ) -> Option<&Listener> {
-    let suitable =
-        cluster.listeners.iter().filter(|l| l.authentication_methods().contains(&method));
+    preferred(cluster.listeners.iter(), method)
+}
+
+fn preferred<'a>(
+    listeners: impl Iterator<Item = &'a Listener>,
+    method: AuthenticationMethod,
+) -> Option<&'a Listener> {
+    let suitable = listeners.filter(|l| l.authentication_methods().contains(&method));
     suitable.min_by_key(|listener| (listener.protocol.is_http(), !listener.protocol.is_tls()))
+}
+
+/// The URI, host and port of the load balancer for an authentication method, if there is one.
+#[must_use]
+pub fn external_address(
+    cluster: &ValidatedCluster,
+    method: AuthenticationMethod,
+) -> Option<[String; 3]> {
+    let exposed = cluster.listeners.iter().filter(|it| cluster.external_hosts(it).next().is_some());
+    let listener = preferred(exposed, method)?;
+    Some([
+        format!("{}://{}", listener.protocol.scheme(), cluster.external_addresses(listener).first()?),
+        cluster.external_hosts(listener).next()?.clone(),
+        listener.service_port().to_string(),
+    ])
+}
+
+/// Replaces the [`external_address`] in a user's Secret.
+pub fn set_external_address(data: &mut SecretData, address: Option<&[String; 3]>) {
+    data.retain(|key, _| !EXTERNAL.contains(&key.as_str()));
+    let entries = EXTERNAL.into_iter().zip(address.into_iter().flatten());
+    data.extend(entries.map(|(key, value)| (key.to_owned(), value.clone().into_bytes())));
 }
 
 /// The in-cluster URI for an authentication method; empty if no listener accepts it.

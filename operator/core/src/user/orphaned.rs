@@ -23,7 +23,7 @@ use sha2::{Digest as _, Sha256};
 
 use super::SecretData;
 use super::credentials::{
-    CA, CERTIFICATE, CERTIFICATES_SINCE, PASSWORD, PASSWORD_HASH, URI, stored_certificates_since,
+    CA, CERTIFICATE, CERTIFICATES_SINCE, EXTERNAL, PASSWORD, PASSWORD_HASH, URI, stored_certificates_since,
 };
 use super::stale_credentials::summarize_users;
 use crate::cluster::ValidatedCluster;
@@ -119,7 +119,7 @@ impl Orphan {
         certificates: Vec<Revocation>,
         deleted_at: Timestamp,
     ) -> Option<(String, Self)> {
-        data.retain(|key, _| key != URI && key != CA);
+        data.retain(|key, _| key != URI && key != CA && !EXTERNAL.contains(&key.as_str()));
         if user.given_secret().is_some() {
             data.remove(PASSWORD);
         }

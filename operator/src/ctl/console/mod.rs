@@ -114,7 +114,7 @@ async fn console_link(
     // Without Kubernetes, each broker has its own address.
     let own = brokers.all.iter().zip(urls).find(|(one, _)| *one == broker).map(|(_, url)| url);
     let external = cluster.spec.console.as_ref().and_then(|spec| spec.external_url.as_ref());
-    if external.is_none() && matches!(session.platform, Platform::Kubernetes(_)) {
+    if external.is_none() && first.contains(".svc:") {
         session.progress.note("this address works inside Kubernetes: set spec.console.externalURL");
     }
     let url = link.at(external.or(own).unwrap_or(first));

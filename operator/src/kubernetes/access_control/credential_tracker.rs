@@ -20,7 +20,7 @@ use operator_core::lenient_decode::unreadable;
 use operator_core::policy::{Problem, UserCredential};
 use operator_core::user::SecretData;
 use operator_core::user::batch::next_batch;
-use operator_core::user::credentials::uri;
+use operator_core::user::credentials::{external_address, uri};
 
 use super::super::apply::ensure_controlled_by;
 use super::super::cluster::admin_client_registry::PreparedCluster;
@@ -66,7 +66,7 @@ pub(super) struct Inputs {
     given_secret_version: Option<String>,
     /// Whether the cluster offers the issuer that the user references.
     is_issuer_offered: bool,
-    pub(super) uri: Arc<str>,
+    pub(super) address: Arc<Address>,
     root: Arc<str>,
     /// The archive that they are restored from.
     archive: Option<Arc<str>>,
@@ -106,10 +106,21 @@ struct Common {
     cluster: Arc<ValidatedCluster>,
     archive: Option<Arc<str>>,
     root: Arc<str>,
-    /// The URI for clients with a password.
-    password_uri: Arc<str>,
-    /// The URI for clients with a certificate.
-    x509_uri: Arc<str>,
+    password_address: Arc<Address>,
+    x509_address: Arc<Address>,
+}
+
+/// Where a user's clients connect.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(super) struct Address {
+    pub(super) uri: String,
+    pub(super) external: Option<[String; 3]>,
+}
+
+impl Address {
+    fn of(cluster: &ValidatedCluster, method: AuthenticationMethod) -> Arc<Self> {
+        Arc::new(Self { uri: uri(cluster, method), external: external_address(cluster, method) })
+    }
 }
 
 /// The credentials of a cluster's users, by key.
@@ -167,8 +178,8 @@ impl AllCredentials {
             cluster: Arc::clone(&prepared.cluster),
             archive: identity_import.map(|identity_import| identity_import.archive.as_str().into()),
             root: prepared.authority.user_secret_marker().into(),
-            password_uri: uri(&prepared.cluster, AuthenticationMethod::Password).into(),
-            x509_uri: uri(&prepared.cluster, AuthenticationMethod::X509).into(),
+            password_address: Address::of(&prepared.cluster, AuthenticationMethod::Password),
+            x509_address: Address::of(&prepared.cluster, AuthenticationMethod::X509),
         };
         let now = scope.now();
         let staying = users.iter().filter(|user| user.metadata.deletion_timestamp.is_none());
@@ -230,7 +241,7 @@ impl Credentials {
             own_version: None,
             given_secret_version: None,
             is_issuer_offered: false,
-            uri: Arc::default(),
+            address: Arc::default(),
             root: Arc::default(),
             archive: None,
         };
@@ -289,9 +300,9 @@ fn inputs(scope: &Scope, common: &Common, user: &MqttUser) -> Inputs {
         given_secret_version: given.and_then(version),
         is_issuer_offered: issuer_of(user)
             .is_some_and(|issuer| provider_for_issuer(&common.cluster, issuer).is_ok()),
-        uri: match user.spec.authentication.x509 {
-            Some(_) => Arc::clone(&common.x509_uri),
-            None => Arc::clone(&common.password_uri),
+        address: match user.spec.authentication.x509 {
+            Some(_) => Arc::clone(&common.x509_address),
+            None => Arc::clone(&common.password_address),
         },
         root: Arc::clone(&common.root),
         archive: common.archive.clone(),

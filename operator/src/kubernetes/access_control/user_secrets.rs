@@ -19,6 +19,7 @@ use operator_core::cluster::names::{
 use operator_core::lenient_decode::is_dropped;
 use operator_core::policy::{Problem, ProblemReason, UserCredential};
 use operator_core::user::SecretData;
+use operator_core::user::credentials::set_external_address;
 use operator_core::user::orphaned::{restored_by, restored_note};
 use operator_core::user::stale_credentials::{self, SecretChange};
 
@@ -191,14 +192,14 @@ async fn issue_from(
         user,
         cluster_id: &prepared.cluster.cluster_id,
         authority: &prepared.authority,
-        uri: &due.inputs.uri,
+        uri: &due.inputs.address.uri,
         existing: existing.as_ref(),
         revoked: &due.revoked,
     };
     let with_hash =
         IssueRequest { existing: existing.as_ref().or(due.earlier_hash.as_ref()), ..request };
     let made = issue_credentials(scope, prepared, &with_hash, live).await;
-    let issued = match request.finish_issuance(made, scope.now()) {
+    let mut issued = match request.finish_issuance(made, scope.now()) {
         Ok(issued) => issued,
         Err(problem) => {
             let failed = failed(scope, due, String::new(), existing.as_ref());
@@ -206,6 +207,7 @@ async fn issue_from(
             return Ok(Credentials { problem: Some(problem), renew_at, ..failed });
         }
     };
+    set_external_address(&mut issued.data, due.inputs.address.external.as_ref());
     let secret = build_secret(user, &issued.data);
     let mut inputs = due.inputs.clone();
     let written = match own {

@@ -8,6 +8,7 @@ use kube::runtime::reflector::ObjectRef;
 use operator_api::latest::{AccessObject as _, MqttCluster};
 use operator_core::cert_manager::cluster::external_ca_secret;
 use operator_core::certificate_expiry::Forecast;
+use operator_core::cluster::load_balancers::hosts_of;
 use operator_core::cluster::pvc_ownership::min_replicas;
 use operator_core::cluster::{ClusterFacts, Platform, ValidatedCluster};
 use operator_core::membership::replicas_to_apply;
@@ -28,8 +29,12 @@ pub(super) fn facts(scope: &Scope, cluster: &MqttCluster, cluster_id: String) ->
         ClusterKey::of(cluster).zip(cluster.creation_timestamp()).is_some_and(|(key, made)| {
             volumes::claims_of(scope, &key, &cluster_id).iter().any(|claim| claim.created < made.0)
         });
+    let services = scope.caches.services.state_filter(|service| {
+        service.owner_references().iter().any(|owner| Some(&owner.uid) == cluster.metadata.uid.as_ref())
+    });
     ClusterFacts {
         cluster_id,
+        load_balancer_hosts: services.iter().map(|it| (it.name_any(), hosts_of(it))).collect(),
         platform: Platform::Kubernetes {
             operator_namespace: scope.settings.operator_namespace.clone(),
             assigns_users: scope.settings.assigns_users,

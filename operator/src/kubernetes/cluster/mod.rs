@@ -180,7 +180,8 @@ async fn run_steps(
     let rotation = pass.rotate_ca(&certificates, &brokers, users, issued).await;
     certificates.problems.extend(rotation.problem);
     let is_rotating = rotation.is_due || !rotation.lagging_brokers.is_empty();
-    let outdated = brokers_blocking_ready(object, pass.outdated_brokers(&certificates, &brokers));
+    let outdated = pass.outdated_brokers(&certificates, &brokers);
+    let outdated = brokers_blocking_ready(object, &cluster, outdated);
     let stale = [&*rotation.lagging_brokers, &outdated].concat();
     mounts::refresh_certificates(scope, &cluster, stale).await;
     scope.access_control.wake_if_changed(key, &cluster);

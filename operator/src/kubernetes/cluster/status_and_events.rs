@@ -9,9 +9,9 @@ use operator_core::capacity::QUEUES_FIT;
 use operator_core::certificate_expiry::CERTIFICATES_RENEWED;
 use operator_core::cluster::disk_clock_conditions::new_faults;
 use operator_core::cluster::routes::ROUTES_ACCEPTED;
-use operator_core::cluster::status::{append_ready_message, differs_beyond_counters};
+use operator_core::cluster::status::{append_ready_message, differs_beyond_counters, kubernetes_endpoints};
 use operator_core::cluster::workload_faults::POD_NOT_CREATED;
-use operator_core::cluster::{Problem, failure_status};
+use operator_core::cluster::{Problem, ValidatedCluster, failure_status};
 use operator_core::condition::{
     Finding, is_stalled, is_true, keep_transition_times, mark_stalled, set_conditions,
 };
@@ -138,11 +138,18 @@ impl Problems {
     }
 }
 
-/// These brokers, unless the latest edit has been Ready. A routine renewal does not affect `Ready`.
-pub(super) fn brokers_blocking_ready(cluster: &MqttCluster, brokers: Vec<String>) -> Vec<String> {
-    let is_ready =
-        |it: &MqttClusterStatus| is_true(&it.conditions, "Ready", cluster.metadata.generation);
-    if cluster.status.as_ref().is_some_and(is_ready) { Vec::new() } else { brokers }
+/// These brokers, unless the latest edit and addresses have been Ready. A routine renewal does not
+/// affect `Ready`.
+pub(super) fn brokers_blocking_ready(
+    object: &MqttCluster,
+    cluster: &ValidatedCluster,
+    brokers: Vec<String>,
+) -> Vec<String> {
+    let is_ready = |it: &MqttClusterStatus| {
+        is_true(&it.conditions, "Ready", object.metadata.generation)
+            && it.endpoints == kubernetes_endpoints(cluster)
+    };
+    if object.status.as_ref().is_some_and(is_ready) { Vec::new() } else { brokers }
 }
 
 /// Formats the errors; uses `last` only if there are no others.

@@ -3,8 +3,6 @@
 //! Secrets are excluded, because the certificate plan generates their keys. [`super::ClusterNames`]
 //! has their names.
 
-pub(super) use service::check_services;
-
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::{ConfigMap, Service, ServiceAccount};
 use k8s_openapi::api::networking::v1::NetworkPolicy;
@@ -34,6 +32,7 @@ pub(super) use peer_discovery::TOKEN_DIR;
 pub use peer_discovery::{PeerDiscoveryRbac, has_token};
 pub use requests::has_default_requests;
 pub(crate) use security::pod_security;
+pub(super) use service::check_services;
 pub use workers::derives_workers;
 
 /// The inputs for the objects, other than the validated spec.
