@@ -1,6 +1,6 @@
 # The chart's README.md describes each value.
 
-# The operator's own image. An empty tag means the chart's appVersion. The brokers' image is spec.image of their MqttCluster.
+# The operator's own image. An empty tag means the chart's appVersion. The brokers' image defaults to mqtt-broker next to it.
 image:
   repository: ghcr.io/dunlin/mqtt-operator
   tag: ""

@@ -11,6 +11,9 @@ use crate::args::RunArgs;
 use crate::health::{self, Readiness};
 use crate::metrics::Metrics;
 
+/// The chart sets this variable to the operator's image.
+const IMAGE_VARIABLE: &str = "DUNLIN_OPERATOR_IMAGE";
+const IMAGE_DEFAULT: &str = concat!("ghcr.io/dunlin/mqtt-operator:", env!("CARGO_PKG_VERSION"));
 /// The file with a pod's DNS search domains.
 const RESOLVER: &str = "/etc/resolv.conf";
 /// Runtime threads. Compiling a large policy must not delay renewals.
@@ -43,6 +46,7 @@ async fn serve(args: &RunArgs) -> anyhow::Result<()> {
         settings: Settings {
             operator_namespace: args.namespace.clone(),
             identity: args.identity.clone(),
+            image: std::env::var(IMAGE_VARIABLE).unwrap_or_else(|_| IMAGE_DEFAULT.to_owned()),
             cluster_domain: cluster_domain(),
             monitoring: operator_core::monitoring::Settings {
                 labels: args.monitoring_labels.iter().cloned().collect(),

@@ -72,6 +72,8 @@ pub struct Settings {
     pub operator_namespace: String,
     /// The identity of this replica: its pod name.
     pub identity: String,
+    /// Its image, which backup Jobs run too.
+    pub image: String,
     /// The DNS domain of the Kubernetes cluster; empty for none.
     pub cluster_domain: String,
     /// Settings for the monitoring objects of all clusters.

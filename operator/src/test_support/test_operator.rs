@@ -18,6 +18,7 @@ pub fn settings() -> Settings {
     Settings {
         operator_namespace: "dunlin-system".into(),
         identity: "operator-0".into(),
+        image: concat!("ghcr.io/dunlin/mqtt-operator:", env!("CARGO_PKG_VERSION")).into(),
         cluster_domain: "cluster.local".into(),
         signs_personal_certificates: false,
         assigns_users: false,

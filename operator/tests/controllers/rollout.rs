@@ -256,3 +256,22 @@ async fn a_hold_reaches_the_brokers_without_a_number_and_the_status_has_the_leve
     }
     running.stop().await;
 }
+
+#[tokio::test]
+async fn the_default_image_is_next_to_the_operators_unless_brokers_already_run_from_it() {
+    for (is_new, expected) in [(true, "registry.example:5000/iot"), (false, "ghcr.io/dunlin")] {
+        let world = World::quickstart();
+        if !is_new {
+            world.start_until_ready().await.stop().await;
+        }
+        let image = "registry.example:5000/iot/mqtt-operator:0.4.0".to_owned();
+        let settings = operator::kubernetes::Settings { image, ..operator::test_support::settings() };
+        let running = super::world::Running::start(world.server.client(), None, &world.brokers, settings);
+        world.until("everything is ready", World::is_all_ready).await;
+        world.server.put(&world.cluster_path(), |it| it["spec"]["version"] = json!("0.2.0"));
+        world.until("it is upgraded", |it| it.cluster()["status"]["version"] == "0.2.0").await;
+        let pod = world.server.object("/api/v1/namespaces/iot/pods/fleet-0").unwrap();
+        assert_eq!(pod["spec"]["containers"][0]["image"], format!("{expected}/mqtt-broker:0.2.0"));
+        running.stop().await;
+    }
+}

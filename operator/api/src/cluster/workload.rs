@@ -16,7 +16,8 @@ pub const DEFAULT_IMAGE_REPOSITORY: &str = "ghcr.io/dunlin/mqtt-broker";
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
 #[serde(rename_all = "camelCase", default)]
 pub struct Image {
-    /// The repository, without tag and digest; the tag is the version.
+    /// The repository, without tag and digest; the tag is the version. The default stands for
+    /// `mqtt-broker` next to the operator's image, unless the brokers already run from it.
     #[schemars(schema_with = "schema::image_repository")]
     pub repository: String,
     /// The image digest, which overrides the tag.

@@ -13,6 +13,7 @@ mod conditions;
 mod config_overlay;
 pub mod configuration;
 mod console;
+pub mod default_image;
 pub mod disk_clock_conditions;
 mod enrolment;
 pub mod failure_status;

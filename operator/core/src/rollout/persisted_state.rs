@@ -125,6 +125,11 @@ impl History {
         self.proven.as_ref().map(|proven| proven.release.version.as_str())
     }
 
+    /// The image of that version.
+    pub(crate) fn last_good_image(&self) -> Option<String> {
+        self.proven.as_ref().map(|proven| proven.release.image())
+    }
+
     /// The cluster's feature level; 0 before a broker has reported it.
     #[must_use]
     pub const fn level(&self) -> u32 {

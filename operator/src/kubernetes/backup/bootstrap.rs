@@ -153,7 +153,7 @@ async fn run_restore_job(
             if let Err(failure) = jobs::admit(scope, &cluster.namespace, &spec.destination).await {
                 return Ok(failure);
             }
-            let (image, instructions) = (&*backups.image, instructions.to_string());
+            let (image, instructions) = (&*scope.settings.image, instructions.to_string());
             let request = JobRequest { cluster, owner, name, kind, spec, image, instructions };
             jobs::start(scope, &request).await?;
         }

@@ -176,7 +176,7 @@ async fn start_job(
             .filter_map(|ordinal| endpoint(scope, cluster, ordinal))
             .collect(),
     });
-    let image = &*scope.caches.backups.image;
+    let image = &*scope.settings.image;
     let instructions = json!(JobInput::new(spec, task)).to_string();
     let kind = JobKind::BackUp { parts: secrets.len() };
     let request = JobRequest { cluster, owner, name, kind, spec, image, instructions };

@@ -22,10 +22,6 @@ use super::error::Error;
 use super::scope::ClusterKey;
 pub(super) use controller::run;
 
-/// The chart sets this variable to the operator's image.
-const IMAGE_VARIABLE: &str = "DUNLIN_OPERATOR_IMAGE";
-const IMAGE_DEFAULT: &str = concat!("ghcr.io/dunlin/mqtt-operator:", env!("CARGO_PKG_VERSION"));
-
 /// The caches of backups and restores.
 #[derive(Clone)]
 pub(crate) struct Backups {
@@ -33,7 +29,6 @@ pub(crate) struct Backups {
     jobs: Store<Job>,
     are_jobs_listed: Arc<AtomicBool>,
     imports: job_secret_transfer::Unpacked,
-    image: String,
 }
 
 impl Backups {
@@ -48,7 +43,6 @@ impl Backups {
             }),
             are_jobs_listed,
             imports: job_secret_transfer::Unpacked::default(),
-            image: std::env::var(IMAGE_VARIABLE).unwrap_or_else(|_| IMAGE_DEFAULT.to_owned()),
         }
     }
 

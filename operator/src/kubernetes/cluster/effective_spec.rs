@@ -6,7 +6,7 @@ use std::sync::Arc;
 use operator_api::latest::MqttCluster;
 use operator_core::cluster::ProblemReason;
 use operator_core::cluster::{ClusterFacts, Problem, ValidatedCluster};
-use operator_core::cluster::{accepted_spec, validate};
+use operator_core::cluster::{accepted_spec, default_image, validate};
 use operator_core::rollout::{History, OtherClusters};
 
 use super::super::rollout_limiter;
@@ -33,6 +33,11 @@ pub(super) fn find(
     cluster: &MqttCluster,
     cluster_id: String,
 ) -> Result<EffectiveSpec, Vec<Problem>> {
+    let set = lookup::stateful_set(scope, key);
+    let stored = rollout_limiter::config_map(&scope.caches, key)
+        .and_then(|stored| accepted_spec::history(cluster, &stored));
+    let cluster =
+        &default_image::resolve(cluster, &scope.settings.image, stored.as_ref(), set.as_deref());
     let facts = lookup::facts(scope, cluster, cluster_id);
     let uid = cluster.metadata.uid.as_deref().unwrap_or_default();
     let newest = validate(cluster, &facts).and_then(|validated| {

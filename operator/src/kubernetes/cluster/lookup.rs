@@ -1,5 +1,7 @@
 //! Looks up the objects that a cluster references in the caches. IO: reads only.
 
+use std::sync::Arc;
+
 use jiff::Timestamp;
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::Pod;
@@ -10,7 +12,7 @@ use operator_core::cert_manager::cluster::external_ca_secret;
 use operator_core::certificate_expiry::Forecast;
 use operator_core::cluster::load_balancers::hosts_of;
 use operator_core::cluster::pvc_ownership::min_replicas;
-use operator_core::cluster::{ClusterFacts, Platform, ValidatedCluster};
+use operator_core::cluster::{ClusterFacts, ClusterNames, Platform, ValidatedCluster};
 use operator_core::membership::replicas_to_apply;
 use operator_core::rollout::Observed;
 use operator_pki::SecretData;
@@ -81,6 +83,12 @@ pub(super) fn expiry_forecast(
         crl: crl.iter().flat_map(|part| &part.data).flat_map(|data| data.values()).collect(),
     };
     holders.forecast(cluster, now)
+}
+
+/// The cluster's StatefulSet.
+pub(super) fn stateful_set(scope: &Scope, key: &ClusterKey) -> Option<Arc<StatefulSet>> {
+    let name = ClusterNames::new(&*key.name).stateful_set();
+    scope.caches.stateful_sets.get(&ObjectRef::new(&name).within(&key.namespace))
 }
 
 /// The volume size in the existing StatefulSet.
