@@ -203,7 +203,16 @@ impl Store {
         if object["metadata"]["deletionTimestamp"].is_null() {
             object["metadata"]["deletionTimestamp"] = json!("2026-01-01T00:00:00Z");
         }
-        let events = self.put(path, object);
+        let mut events = Vec::new();
+        if options["propagationPolicy"] == "Orphan" {
+            for (path, mut owned) in self.objects.clone() {
+                if owners(&owned).iter().any(|owner| owner["uid"] == current["metadata"]["uid"]) {
+                    owned["metadata"]["ownerReferences"] = json!([]);
+                    events.extend(self.put(&path, owned));
+                }
+            }
+        }
+        events.extend(self.put(path, object));
         Ok((current, events))
     }
 

@@ -155,10 +155,19 @@ impl NoOpApplies {
 /// # Errors
 /// [`Error::Kubernetes`].
 pub(crate) async fn delete<K: Namespaced>(scope: &Scope, live: &K) -> Result<(), Error> {
+    delete_with(scope, live, DeleteParams::background()).await
+}
+
+/// Like [`delete`], with another propagation policy.
+pub(crate) async fn delete_with<K: Namespaced>(
+    scope: &Scope,
+    live: &K,
+    params: DeleteParams,
+) -> Result<(), Error> {
     let (name, namespace) = (live.name_any(), live.namespace().unwrap_or_default());
     let params = DeleteParams {
         preconditions: Some(Preconditions { uid: live.uid(), resource_version: None }),
-        ..DeleteParams::background()
+        ..params
     };
     match scope.api::<K>(&namespace).delete(&name, &params).await {
         Ok(_) => {

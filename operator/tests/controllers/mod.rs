@@ -45,6 +45,7 @@ mod monitoring;
 mod namespace_deletion;
 mod peer_discovery;
 mod refusals;
+mod relocation;
 mod retired_cas;
 mod revocation;
 mod rollout;

@@ -94,18 +94,14 @@ pub struct Resources {
 
 /// The brokers' volumes.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
-#[schemars(extend("x-kubernetes-validations" = [
-    {"rule": "has(self.className) == has(oldSelf.className) && \
-     (!has(self.className) || self.className == oldSelf.className)",
-     "message": "storage.className is fixed at creation: restore the previous value, or create another cluster"},
-]))]
 #[serde(rename_all = "camelCase", default)]
 pub struct Storage {
     /// The volume size per broker. Increasing it expands volumes if the StorageClass allows;
     /// volumes never shrink.
     #[schemars(schema_with = "schema::volume_size")]
     pub size: String,
-    /// The StorageClass; if unset, the default class.
+    /// The StorageClass; if unset, the default class. Changing it to another class replaces the
+    /// volumes one broker at a time, which needs three voters.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "schema::name")]
     pub class_name: Option<String>,

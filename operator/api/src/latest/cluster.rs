@@ -91,7 +91,7 @@ pub struct MqttClusterSpec {
     #[serde(default = "default_replicas")]
     #[schemars(extend("x-kubernetes-validations" = [
     {"rule": "self == 1 || (self >= 3 && self <= 15)",
-     "message": "replicas must be 1, or 3 to 15: two brokers lose their quorum if either fails, so they are less available than one"},
+     "message": "replicas must be 1, or 3 to 15: two brokers lose their quorum if either fails, so they are less available than one. To stop all brokers, set hibernated: true"},
 ]))]
     pub replicas: i32,
     /// The number of Raft voters: 1, 3, 5 or 7; default: 3, or 1 with one replica. A message is
@@ -108,6 +108,12 @@ pub struct MqttClusterSpec {
     /// cluster data is never replaced.
     #[serde(default)]
     pub founded_from: FoundedFrom,
+    /// Stops all brokers, and keeps their volumes.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub hibernated: bool,
+    /// Restarts the brokers with their listeners closed to the network, as for a last backup.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub fenced: bool,
     /// The brokers' image.
     #[serde(default)]
     pub image: Image,

@@ -32,9 +32,8 @@
   manifest: {kind: MqttCluster, metadata: {name: a}, spec: {version: 0.1.0, storage: {size: ten}}}
 - says: "storage size must be at least 64Mi"
   manifest: {kind: MqttCluster, metadata: {name: a}, spec: {version: 0.1.0, storage: {size: 1Mi}}}
-- says: "storage.className is fixed at creation"
-  replaces: {kind: MqttCluster, metadata: {name: class}, spec: {version: 0.1.0}}
-  manifest: {kind: MqttCluster, metadata: {name: class}, spec: {version: 0.1.0, storage: {className: fast}}}
+- says: "loadBalancerSourceRanges needs service.type LoadBalancer"
+  manifest: {kind: MqttCluster, metadata: {name: a}, spec: {version: 0.1.0, listeners: [{name: a, port: 8883, service: {loadBalancerSourceRanges: [10.0.0.0/8]}}]}}
 - says: "shards is fixed at creation"
   replaces: {kind: MqttCluster, metadata: {name: shards}, spec: {version: 0.1.0}}
   manifest: {kind: MqttCluster, metadata: {name: shards}, spec: {version: 0.1.0, shards: 32}}

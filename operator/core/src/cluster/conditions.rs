@@ -17,6 +17,12 @@ pub(super) const BROKER_SILENT: &str = "BrokerSilent";
 /// `Ready` reason: the platform reports why a broker cannot start.
 pub(crate) const BROKER_CANNOT_START: &str = "BrokerCannotStart";
 
+/// Condition reason: `spec.hibernated` is set.
+pub(crate) const HIBERNATED: &str = "Hibernated";
+/// Condition reason: `spec.fenced` is in effect on every broker.
+pub(crate) const FENCED: &str = "Fenced";
+const FENCED_MESSAGE: &str = "spec.fenced is true: the brokers run, but clients cannot reach them";
+
 /// A broker that has started more recently may still be waiting for its peers to start.
 const PEERS_START_SECONDS: u64 = 30;
 
@@ -93,6 +99,12 @@ impl<'a> ConditionBuilder<'a> {
 
     /// All conditions, `Ready` first.
     pub(super) fn all_conditions(&self) -> Vec<Finding> {
+        if self.input.cluster.is_hibernated {
+            let message = "spec.hibernated is true: the brokers are stopped, and keep their volumes";
+            let types = ["Ready", "Available", "QuorumHealthy", "MembersAligned", "PolicyInSync", "Upgrading"];
+            let stopped = types.map(|type_| Finding::new(type_, false, HIBERNATED, message));
+            return stopped.into_iter().chain([self.certificates_valid(), self.paused()]).collect();
+        }
         let others = [
             self.available(),
             self.quorum_healthy(),
@@ -155,6 +167,9 @@ impl<'a> ConditionBuilder<'a> {
             let message = "the StatefulSet is being updated";
             return Finding::new("Ready", false, "BrokerNotSettled", message);
         }
+        if self.input.cluster.is_fenced {
+            return Finding::new("Ready", true, FENCED, FENCED_MESSAGE);
+        }
         Finding::new("Ready", true, "Serving", format!("all {wanted} brokers are serving"))
     }
 
@@ -184,6 +199,9 @@ impl<'a> ConditionBuilder<'a> {
                 format!("no broker is serving: {}", troubles.join("; "))
             };
             return Finding::new("Available", false, "NoBrokerServes", message);
+        }
+        if self.input.cluster.is_fenced && self.are_all_up_to_date() {
+            return Finding::new("Available", true, FENCED, FENCED_MESSAGE);
         }
         let message = format!("{} brokers accept clients", self.serving.len());
         Finding::new("Available", true, "BrokersServe", message)

@@ -82,7 +82,7 @@ impl Placement {
                     ca_file: Some(Path::new(TOKEN_DIR).join("ca.crt")),
                 }),
             },
-            listener_address: any,
+            listener_address: if cluster.is_fenced { Self::loopback() } else { any },
             listener_ports: BTreeMap::new(),
         }
     }

@@ -31,6 +31,7 @@ mod server_certificates;
 pub mod service_accounts;
 mod spec_error;
 pub mod status;
+pub mod storage_class;
 pub mod transient_conditions;
 pub mod validate;
 mod version_gated_fields;
@@ -54,7 +55,7 @@ mod status_test;
 mod validate_test;
 
 pub use cluster_id::new_cluster_id;
-pub(crate) use conditions::BROKER_CANNOT_START;
+pub(crate) use conditions::{BROKER_CANNOT_START, FENCED, HIBERNATED};
 pub use console::has_console;
 pub use enrolment::ENROLMENT;
 pub use names::ClusterNames;

@@ -44,6 +44,7 @@ impl StatusTransition<'_> {
             !is_true(self.before, &condition.type_) || is_edited || self.is_changing();
         match (&*condition.type_, &*condition.reason) {
             (_, "QuorumLost") => false,
+            (_, super::HIBERNATED | super::storage_class::STORAGE_CLASS_CHANGING) => true,
             ("Available" | "QuorumHealthy", _) | ("Ready", "BrokersNotServing") => is_expected,
             ("MembersAligned", _) => match self.membership {
                 Step::Refuse { .. } => false,

@@ -84,6 +84,10 @@ pub struct ValidatedCluster {
     pub voters: u16,
     /// Whether the cluster is bootstrapped from a backup.
     pub awaits_backup: bool,
+    /// Whether all brokers are to be stopped.
+    pub is_hibernated: bool,
+    /// Whether the listeners are closed to the network.
+    pub is_fenced: bool,
     /// The image with tag or digest.
     pub image: String,
     /// The image pull policy.
@@ -255,6 +259,8 @@ fn convert_spec(
         replicas: read.replicas(spec.replicas),
         voters: read.voters(spec.effective_voters(), spec.replicas),
         awaits_backup: spec.founded_from != FoundedFrom::New,
+        is_hibernated: spec.hibernated && facts.platform != Platform::Local,
+        is_fenced: spec.fenced && facts.platform != Platform::Local,
         image: spec.image.reference(&spec.version),
         pull_policy: spec.image.pull_policy,
         pull_secrets: spec.image.pull_secrets.iter().map(|secret| secret.name.clone()).collect(),

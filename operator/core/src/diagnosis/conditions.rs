@@ -109,6 +109,8 @@ pub(super) fn keep_restore_symptoms(evidence: &Evidence, symptoms: &mut Vec<Symp
 /// The area of a condition that deserves attention, and whether it is a problem by itself.
 fn classify_condition(condition: &Condition) -> Option<(Area, bool)> {
     Some(match (&*condition.type_, &*condition.status, &*condition.reason) {
+        ("Available", _, crate::cluster::FENCED | crate::cluster::HIBERNATED) => (Area::Spec, true),
+        (_, _, crate::cluster::HIBERNATED) => return None,
         ("CertificatesValid", "False", _) => (Area::Certificate, true),
         // These two repeat `QuorumHealthy` and `Available`.
         ("MembersAligned", _, "NoLeader") | ("PolicyInSync", _, "NoBrokerServes") => return None,

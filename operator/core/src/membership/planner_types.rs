@@ -143,6 +143,8 @@ pub enum WaitReason {
     BackupAwaited,
     /// The bootstrap waits until the PersistentVolumeClaims retain the cluster ID and the CAs.
     VolumesPending,
+    /// `spec.hibernated` is set.
+    Hibernated,
 }
 
 impl WaitReason {
@@ -159,6 +161,7 @@ impl WaitReason {
             Self::Draining => "Draining",
             Self::NoSuccessor => "NoSuccessor",
             Self::BackupAwaited => "BackupAwaited",
+            Self::Hibernated => "Hibernated",
             Self::VolumesPending => "VolumesPending",
         }
     }

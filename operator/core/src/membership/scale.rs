@@ -16,6 +16,9 @@ pub fn replicas_to_apply<'a>(
     is_bootstrapped: bool,
     statuses: impl Iterator<Item = &'a BrokerStatus>,
 ) -> u16 {
+    if cluster.is_hibernated {
+        return 0;
+    }
     if running <= cluster.replicas || !is_bootstrapped {
         return running.max(cluster.replicas);
     }

@@ -103,6 +103,9 @@ pub struct History {
     pub(super) level: u32,
     /// The highest feature level of each version that ran here.
     pub(super) levels: BTreeMap<String, u32>,
+    /// Whether `storage.className` was ever edited. Until then, adopted volumes keep their class.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub replaces_volumes: bool,
 }
 
 impl History {

@@ -1,15 +1,18 @@
 //! Applies a cluster's objects in dependency order. IO.
 
+use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::{Pod, Service};
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use kube::ResourceExt;
+use kube::api::DeleteParams;
 use kube::runtime::reflector::{Lookup, ObjectRef, Store};
 use operator_api::kinds::Namespaced;
 use operator_core::cluster::ValidatedCluster;
 use operator_core::cluster::build::{ClusterResources, has_token};
 use operator_core::cluster::names::INSTANCE_LABEL;
+use operator_core::cluster::storage_class::template_class;
 
-use super::super::apply::{Applied, apply as apply_one, delete};
+use super::super::apply::{Applied, apply as apply_one, delete, delete_with};
 use super::super::error::Error;
 use super::super::scope::Scope;
 
@@ -85,11 +88,25 @@ pub(super) async fn apply(
     outcome.record(apply_disruption_budget(scope, cluster, pod_disruption_budget.as_ref()).await);
     // Brokers come last: pods must not start without configuration, DNS names or network policy.
     if has_all_that_brokers_need {
-        let applied = apply_object(scope, &caches.stateful_sets, &stateful_set).await;
+        let applied = apply_stateful_set(scope, &stateful_set).await;
         outcome.is_workload_applied = matches!(applied, Ok(Applied::Unchanged));
         outcome.record(applied);
     }
     outcome
+}
+
+/// The claim template is immutable, so another StorageClass needs a new StatefulSet. That adopts the
+/// running pods.
+async fn apply_stateful_set(scope: &Scope, built: &StatefulSet) -> Result<Applied, Error> {
+    let live = scope.caches.stateful_sets.get(&ObjectRef::from_obj(built));
+    let outdated = live.as_deref().filter(|live| {
+        template_class(live) != template_class(built)
+            && live.owner_references() == built.owner_references()
+    });
+    match outdated {
+        Some(live) => delete_with(scope, live, DeleteParams::orphan()).await.map(|()| Applied::Written),
+        None => apply_one(scope, built, live.as_deref()).await,
+    }
 }
 
 async fn apply_disruption_budget(

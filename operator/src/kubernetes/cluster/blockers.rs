@@ -11,6 +11,7 @@ use operator_core::rollout::Observed;
 
 use super::super::error::format_error;
 use super::super::scope::{ClusterKey, Scope};
+use super::plan::Plan;
 use super::volumes;
 
 /// `Ready` with the cause, if there is one.
@@ -18,11 +19,12 @@ pub(super) async fn find(
     scope: &Scope,
     key: &ClusterKey,
     cluster: &ValidatedCluster,
-    brokers: &[Observed],
+    plan: &Plan,
 ) -> Option<Finding> {
-    let known = volumes::volume_ownership(scope, cluster, brokers);
-    match volume_fault(cluster, &known, &volumes::claims(scope, key)) {
-        None => pod_creation_fault(scope, cluster, brokers).await,
+    let (brokers, mut claims) = (&plan.brokers, volumes::claims(scope, key));
+    claims.retain(|it| cluster.voters < 3 || plan.replacement.as_ref().is_none_or(|next| next.claim != *it));
+    match volume_fault(cluster, &volumes::volume_ownership(scope, cluster, brokers), &claims) {
+        None if !cluster.is_hibernated => pod_creation_fault(scope, cluster, brokers).await,
         found => found,
     }
 }

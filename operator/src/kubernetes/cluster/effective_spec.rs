@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use operator_api::latest::MqttCluster;
 use operator_core::cluster::ProblemReason;
+use operator_core::cluster::storage_class::template_class;
 use operator_core::cluster::{ClusterFacts, Problem, ValidatedCluster};
 use operator_core::cluster::{accepted_spec, default_image, validate};
 use operator_core::rollout::{History, OtherClusters};
@@ -49,6 +50,8 @@ pub(super) fn find(
         let newest = newest.and_then(|validated| {
             history.check_version(cluster).map_err(|problem| vec![problem])?;
             history.accept_spec(&cluster.spec);
+            let class = cluster.spec.storage.class_name.as_ref();
+            history.replaces_volumes |= set.as_ref().is_some_and(|it| template_class(it) != class);
             with_release(cluster, validated, &facts, history, others)
         });
         newest.or_else(|problems| {

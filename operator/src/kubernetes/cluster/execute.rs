@@ -5,6 +5,7 @@ use kube::Resource as _;
 use kube::runtime::reflector::ObjectRef;
 use operator_api::latest::MqttCluster;
 use operator_core::balance::BalanceInput;
+use operator_core::cluster::storage_class::STORAGE_CLASS_CHANGING;
 use operator_core::membership::Step;
 use operator_core::rollout::NextStep;
 
@@ -43,6 +44,7 @@ pub(super) async fn execute_step(
         step if step.is_action() => {
             Some((step.as_str(), change_membership(scope, prepared, step).await))
         }
+        _ if plan.is_settled() => replace_volume(scope, prepared, plan).await,
         _ => replace_pod(scope, prepared, plan).await,
     };
     let Some((name, outcome)) = step else { return StepResult::Nothing };
@@ -173,6 +175,23 @@ async fn replace_pod(
         name,
         made.map(|changed| changed.map_or_else(String::new, |changed| event_message(&changed))),
     ))
+}
+
+/// Deletes the next volume of another StorageClass, and its pod. The StatefulSet recreates both.
+async fn replace_volume(
+    scope: &Scope,
+    prepared: &PreparedCluster,
+    plan: &Plan,
+) -> Option<(&'static str, Outcome)> {
+    let next = plan.replacement.as_ref().filter(|it| it.obstacle.is_none())?;
+    let (namespace, broker) =
+        (&prepared.cluster.namespace, prepared.cluster.names.broker(next.claim.ordinal));
+    let claim = scope.caches.volume_claims.get(&ObjectRef::new(&next.claim.name).within(namespace));
+    let claim = claim.filter(|it| it.metadata.uid.as_ref() == Some(&next.claim.uid))?;
+    let pod = scope.caches.pods.get(&ObjectRef::new(&broker).within(namespace))?;
+    let deleted = async { delete(scope, &*claim).await?; delete(scope, &*pod).await };
+    let outcome = deleted.await.map(|()| next.message()).map_err(|error| error.causes());
+    Some((STORAGE_CLASS_CHANGING, outcome))
 }
 
 fn broker_endpoint(

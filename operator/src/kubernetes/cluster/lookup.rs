@@ -122,17 +122,12 @@ pub(super) fn set_created(scope: &Scope, cluster: &ValidatedCluster) -> Option<T
     set.metadata.creation_timestamp.as_ref().filter(|_| is_own).map(|created| created.0)
 }
 
-/// The current number of brokers, regardless of the spec: the StatefulSet's replicas or, before it
-/// exists, the brokers that have volumes of this cluster.
+/// The current number of brokers, regardless of the spec: the StatefulSet's replicas or, if there
+/// are none, the brokers that have volumes of this cluster.
 pub(super) fn current_replicas(scope: &Scope, key: &ClusterKey, cluster: &ValidatedCluster) -> u16 {
-    let at = ObjectRef::new(&cluster.names.stateful_set()).within(&cluster.namespace);
-    match scope.caches.stateful_sets.get(&at) {
-        Some(set) => {
-            let replicas = set.spec.as_ref().and_then(|spec| spec.replicas);
-            replicas.and_then(|replicas| u16::try_from(replicas).ok()).unwrap_or(0)
-        }
-        None => min_replicas(&volumes::claims(scope, key), &cluster.cluster_id),
-    }
+    let replicas = stateful_set(scope, key).and_then(|set| set.spec.as_ref()?.replicas);
+    let running = replicas.and_then(|it| u16::try_from(it).ok()).filter(|it| *it > 0);
+    running.unwrap_or_else(|| min_replicas(&volumes::claims(scope, key), &cluster.cluster_id))
 }
 
 /// The desired number of brokers for this reconcile.

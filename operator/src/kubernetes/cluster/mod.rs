@@ -196,7 +196,7 @@ async fn run_steps(
         effective_spec,
         certificates: certificates.problems,
         applied,
-        blocker: blockers::find(scope, key, &cluster, &plan.brokers).await,
+        blocker: blockers::find(scope, key, &cluster, &plan).await,
         outdated_certificates: outdated,
         pending_certificate: scope.orders.pending_problem(key),
         outdated_crds: scope.discovered.missing_fields().problem(),

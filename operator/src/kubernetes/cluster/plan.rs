@@ -8,6 +8,7 @@ use operator_core::cluster::ValidatedCluster;
 use operator_core::cluster::ca_retention::gate_bootstrap;
 use operator_core::cluster::pvc_ownership::{BlockingVolumes, oversize_note};
 use operator_core::cluster::status::{self, PolicyState, StatusInput, kubernetes_endpoints};
+use operator_core::cluster::storage_class::{Replacement, next_replacement};
 use operator_core::cluster::transient_conditions::StatusTransition;
 use operator_core::condition::{Finding, set_conditions};
 use operator_core::membership::{self, Desired};
@@ -30,6 +31,8 @@ pub(super) struct Plan {
     pub(super) blocking_volumes: Option<BlockingVolumes>,
     /// The message for volumes that are larger than the spec requests.
     pub(super) larger_volumes: Option<String>,
+    /// The next volume that must move to another StorageClass.
+    pub(super) replacement: Option<Replacement>,
     /// Whether queues fit into a memory limit that only the pods have.
     queues_fit: Option<Finding>,
 }
@@ -59,6 +62,10 @@ impl Plan {
             (volumes::volume_ownership(scope, cluster, &brokers), volumes::claims(scope, key));
         let step = membership::next_step(&desired, &asked);
         let mut membership = gate_bootstrap(step, cluster, &known, &claims);
+        if cluster.is_hibernated {
+            let (reason, message) = (membership::WaitReason::Hibernated, String::new());
+            membership = membership::Step::Wait { reason, message };
+        }
         let policy = scope.access_control.policy_state(key);
         let template = wanted_template(scope, cluster).filter(|_| is_applied);
         let wanted = RolloutTarget {
@@ -69,7 +76,7 @@ impl Plan {
             is_membership_aligned: membership == membership::Step::Aligned,
         };
         // Just after startup the policy is not compiled, so its enforcement cannot be checked.
-        let can_roll = template.is_some() && policy.is_known();
+        let can_roll = template.is_some() && policy.is_known() && !cluster.is_hibernated;
         let mut rollout = scope.settings.rollout_limiter.update_history(
             key,
             &cluster.uid,
@@ -95,6 +102,9 @@ impl Plan {
             membership = blocking_volumes.explain_membership(membership);
             rollout.step = blocking_volumes.explain_rollout(rollout.step);
         }
+        let is_settled = wanted.is_membership_aligned && rollout.step == NextStep::Done;
+        let replacement = next_replacement(cluster, &claims, &brokers, is_settled, now)
+            .filter(|_| rollout.history.replaces_volumes);
         let larger_volumes = oversize_note(&claims, &cluster.storage);
         let queues_fit = brokers.iter().find_map(|broker| {
             let pod =
@@ -109,6 +119,7 @@ impl Plan {
             policy,
             blocking_volumes,
             larger_volumes,
+            replacement,
             queues_fit,
         })
     }
@@ -118,9 +129,13 @@ impl Plan {
         self.membership == membership::Step::Aligned && self.rollout.step == NextStep::Done
     }
 
-    /// Whether only a long wait of the rollout keeps the cluster from being ready.
+    /// Whether only hibernation or a long wait of the rollout keeps the cluster from being ready.
     pub(super) fn is_held(&self) -> bool {
-        self.membership == membership::Step::Aligned && self.rollout.is_held()
+        match self.membership {
+            membership::Step::Wait { reason: membership::WaitReason::Hibernated, .. } => true,
+            membership::Step::Aligned => self.rollout.is_held(),
+            _ => false,
+        }
     }
 
     /// Whether `after` only says that a restarted operator has yet to compile the policy.

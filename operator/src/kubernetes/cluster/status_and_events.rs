@@ -10,6 +10,7 @@ use operator_core::certificate_expiry::CERTIFICATES_RENEWED;
 use operator_core::cluster::disk_clock_conditions::new_faults;
 use operator_core::cluster::routes::ROUTES_ACCEPTED;
 use operator_core::cluster::status::{append_ready_message, differs_beyond_counters, kubernetes_endpoints};
+use operator_core::cluster::storage_class::STORAGE_CLASS_CHANGING;
 use operator_core::cluster::workload_faults::POD_NOT_CREATED;
 use operator_core::cluster::{Problem, ValidatedCluster, failure_status};
 use operator_core::condition::{
@@ -96,6 +97,10 @@ impl Problems {
                 generation,
                 now,
             );
+        }
+        if let Some(next) = plan.replacement.as_ref().filter(|_| is_ready) {
+            let (reason, message) = (STORAGE_CLASS_CHANGING, next.message());
+            failure_status::report_not_ready(&mut after, reason, &message, generation, now);
         }
         failure_status::await_certificate(&mut after, &self.outdated_certificates, generation, now);
         if let Some(first) = self.applied.problems.first() {

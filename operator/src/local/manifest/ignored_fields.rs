@@ -3,7 +3,9 @@
 use serde_json::Value;
 
 /// MqttCluster and MqttUser fields that local mode ignores.
-const CLUSTER_FIELDS: [&str; 20] = [
+const CLUSTER_FIELDS: [&str; 22] = [
+    "hibernated",
+    "fenced",
     "image",
     "resources",
     "storage.size",
