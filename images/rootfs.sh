@@ -21,7 +21,12 @@ else
 		install -D -m 755 "$("$cross" -print-file-name="${library##*/}")" "$root$library"
 	done
 fi
-[ ! -r /etc/ssl/certs/ca-certificates.crt ] || install -m 644 /etc/ssl/certs/ca-certificates.crt "$root/etc/ssl/certs/"
+# The distribution's public CAs, where they are apart from those that the host's administrator has added.
+bundle=$root/etc/ssl/certs/ca-certificates.crt
+for source in '/usr/share/ca-certificates/mozilla/*.crt' /etc/pki/tls/certs/ca-bundle.crt /etc/ssl/certs/ca-certificates.crt; do
+	[ -s "$bundle" ] || compgen -G "$source" | LC_ALL=C sort | xargs -r -d '\n' awk 1 >"$bundle" || true
+done
+[ -s "$bundle" ] || { echo "no CA certificates found: install the package ca-certificates" >&2; exit 1; }
 echo 'dunlin:x:10001:10001:dunlin:/var/lib/dunlin:/sbin/nologin' >"$root/etc/passwd"
 echo 'dunlin:x:10001:' >"$root/etc/group"
 echo 'hosts: files dns' >"$root/etc/nsswitch.conf"

@@ -1,5 +1,5 @@
 # Every push runs the first tier of tests and checks advisories.
-# A tag such as v0.4.0 also runs the second tier, and publishes signed images, the chart and the Debian packages.
+# A tag such as v0.4.0 also runs the second tier, and publishes signed images, the chart, binaries and Debian packages.
 name: ci
 on:
   push:
@@ -25,6 +25,37 @@ jobs:
     if: github.ref_type == 'tag'
     uses: ./.github/workflows/tests.yaml
     with: {tier: full}
+
+  # A tag keeps the archives. Other runs only check that the programs compile.
+  binaries:
+    strategy:
+      matrix:
+        include:
+        - {runner: ubuntu-22.04, platform: linux-amd64}
+        - {runner: ubuntu-22.04-arm, platform: linux-arm64}
+        - {runner: macos-14, platform: darwin-arm64}
+        - {runner: windows-2022, platform: windows-amd64}
+    runs-on: ${{ matrix.runner }}
+    timeout-minutes: 120
+    defaults:
+      run: {shell: bash}
+    env:
+      PLATFORM: ${{ matrix.platform }}
+      PACKAGES: --package operator ${{ matrix.platform != 'windows-amd64' && '--package broker' || '' }}
+    steps:
+    - uses: actions/checkout@v5
+      with: {persist-credentials: false}
+    - uses: actions/setup-node@v6
+      with: {node-version: 22, package-manager-cache: false}
+    - if: github.ref_type != 'tag'
+      run: rustup toolchain install && xargs cargo check --locked <<<"$PACKAGES"
+    - if: github.ref_type == 'tag'
+      run: |
+        rustup toolchain install && xargs cargo build --locked --release <<<"$PACKAGES"
+        ./images/archive.sh "${GITHUB_REF_NAME#v}" "$PLATFORM" target/release dist
+    - if: github.ref_type == 'tag'
+      uses: actions/upload-artifact@v6
+      with: {name: "${{ matrix.platform }}", path: dist/*.tar.gz, if-no-files-found: error}
 
   packages:
     if: github.ref_type == 'tag'
@@ -54,7 +85,7 @@ jobs:
       with: {name: "${{ matrix.runner }}", path: dist/*.deb, if-no-files-found: error}
 
   publish:
-    needs: packages
+    needs: [packages, binaries]
     runs-on: ubuntu-24.04
     timeout-minutes: 180
     permissions: {contents: write, packages: write, id-token: write}
@@ -98,5 +129,7 @@ jobs:
     - name: Sign the files, and make the release
       run: |
         mv dist/images/*.cdx.json dist/ && rm -r dist/images
+        ./images/krew.sh "${GITHUB_REF_NAME#v}" "$GITHUB_SERVER_URL/$GITHUB_REPOSITORY" dist >dist/mqtt.yaml
+        (cd dist && sums=$(sha256sum -- *) && echo "$sums" >SHA256SUMS)
         for file in dist/*; do cosign sign-blob --yes --bundle "$file.sigstore.json" "$file"; done
         gh release create "$GITHUB_REF_NAME" --verify-tag --notes "See CHANGELOG.md for upgrade steps." dist/*

@@ -17,6 +17,7 @@ pub mod logging;
 mod manifest_files;
 pub mod metrics;
 pub mod migrate;
+mod os;
 pub mod policy_sync;
 mod random;
 mod reconcile;

@@ -4,8 +4,7 @@ use std::io;
 use std::net::{Shutdown, SocketAddr};
 use std::time::Duration;
 
-use nix::sys::socket::SockFlag;
-use socket2::Socket;
+use socket2::{SockAddr, Socket};
 use tokio::net::unix::pipe;
 
 use broker_cluster::inter_thread::ClientSocket;
@@ -81,10 +80,9 @@ impl Acceptor {
 
     /// Accepts the next client, yielding periodically if the backlog is long.
     pub(super) async fn accept(&mut self) -> io::Result<Accepted> {
-        let flags = (SockFlag::SOCK_NONBLOCK | SockFlag::SOCK_CLOEXEC).bits();
         let (socket, address) = loop {
             tokio::task::coop::consume_budget().await;
-            let accept = || self.socket.accept4(flags);
+            let accept = || accept_nonblocking(&self.socket);
             let accepted = match &self.watched {
                 Some(watched) => watched.readable().await.and_then(|()| watched.try_io(accept)),
                 None => accept(),
@@ -115,6 +113,18 @@ impl Acceptor {
         }
         Ok(())
     }
+}
+
+#[cfg(target_os = "linux")]
+fn accept_nonblocking(listener: &Socket) -> io::Result<(Socket, SockAddr)> {
+    use nix::sys::socket::SockFlag;
+    listener.accept4((SockFlag::SOCK_NONBLOCK | SockFlag::SOCK_CLOEXEC).bits())
+}
+
+#[cfg(not(target_os = "linux"))]
+fn accept_nonblocking(listener: &Socket) -> io::Result<(Socket, SockAddr)> {
+    let (socket, address) = listener.accept()?;
+    socket.set_nonblocking(true).map(|()| (socket, address))
 }
 
 #[cfg(test)]

@@ -10,9 +10,21 @@ use std::path::{Path, PathBuf};
 
 use broker_mosquitto::Translation;
 use nix::errno::Errno;
-use nix::unistd::{
-    Gid, Uid, User, getegid, getgrouplist, initgroups, setegid, seteuid, setresgid, setresuid,
-};
+use nix::unistd::{Gid, Uid, User, getegid, setegid, seteuid, setgid, setuid};
+#[cfg(target_os = "linux")]
+use nix::unistd::{getgrouplist, initgroups};
+
+/// `nix` has no calls for supplementary groups on macOS.
+#[cfg(not(target_os = "linux"))]
+fn getgrouplist(_: &CString, group: Gid) -> nix::Result<Vec<Gid>> {
+    Ok(vec![group])
+}
+
+/// Refuses to switch users, because the broker would keep root's groups.
+#[cfg(not(target_os = "linux"))]
+fn initgroups(_: &CString, _: Gid) -> nix::Result<()> {
+    Err(Errno::ENOTSUP)
+}
 
 /// A failure to switch user.
 #[derive(Debug, thiserror::Error)]
@@ -170,11 +182,8 @@ impl Privileges {
     /// Permanently switches all threads to the target user.
     pub(super) fn drop_root(&self) -> Result<(), PrivilegeError> {
         let Some(User { name, uid, gid, .. }) = &self.user else { return Ok(()) };
-        let become_user = |uid: Uid, gid: Gid| {
-            setresgid(gid, gid, gid)?;
-            setresuid(uid, uid, uid)
-        };
-        become_user(*uid, *gid).map_err(|error| privilege_error(name, error))
+        // For root, these calls set the real, effective and saved IDs.
+        setgid(*gid).and_then(|()| setuid(*uid)).map_err(|error| privilege_error(name, error))
     }
 }
 

@@ -1,6 +1,5 @@
 //! Status notifications for systemd (`Type=notify`). IO. Spec: sd_notify(3).
 
-use std::os::linux::net::SocketAddrExt as _;
 use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::sync::Arc;
@@ -28,8 +27,9 @@ impl Systemd {
             return Self(None);
         };
         let address = match name.as_bytes().strip_prefix(b"@") {
-            Some(name) => SocketAddr::from_abstract_name(name),
-            None => SocketAddr::from_pathname(&name),
+            #[cfg(target_os = "linux")]
+            Some(name) => std::os::linux::net::SocketAddrExt::from_abstract_name(name),
+            _ => SocketAddr::from_pathname(&name),
         };
         let open = |address| {
             let socket = UnixDatagram::unbound()?;

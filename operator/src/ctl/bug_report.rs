@@ -1,6 +1,5 @@
 //! `report`: writes a diagnostic archive for a bug report. Every file is redacted.
 
-use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::Path;
 
 use anyhow::{Context as _, Result};
@@ -192,6 +191,6 @@ fn write_archive(
         archive.append_data(&mut header, format!("{dir}/{name}"), text.as_bytes())?;
     }
     let bytes = archive.into_inner()?.finish()?;
-    let mut file = std::fs::File::options().write(true).create_new(true).mode(0o600).open(path)?;
+    let mut file = crate::os::create_private_file(path)?;
     std::io::Write::write_all(&mut file, &bytes).inspect_err(|_| drop(std::fs::remove_file(path)))
 }

@@ -1,7 +1,6 @@
 //! The entry point of `mqtt-operator run`: sets up clients, signals and health endpoints. IO.
 
 use anyhow::Context as _;
-use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::watch;
 
 use super::api_client::{Clients, clients, with_server_clock};
@@ -10,6 +9,7 @@ use super::scope::Settings;
 use crate::args::RunArgs;
 use crate::health::{self, Readiness};
 use crate::metrics::Metrics;
+use crate::os::StopSignals;
 
 /// The chart sets this variable to the operator's image.
 const IMAGE_VARIABLE: &str = "DUNLIN_OPERATOR_IMAGE";
@@ -75,19 +75,13 @@ async fn serve(args: &RunArgs) -> anyhow::Result<()> {
 }
 
 async fn wait_for_signal(stop: watch::Sender<bool>) -> anyhow::Result<()> {
-    let mut terminate = signal(SignalKind::terminate()).context("cannot listen for SIGTERM")?;
-    let mut interrupt = signal(SignalKind::interrupt()).context("cannot listen for SIGINT")?;
-    tokio::select! {
-        _ = terminate.recv() => {}
-        _ = interrupt.recv() => {}
-    }
+    let mut signals = StopSignals::listen().context("cannot listen for signals")?;
+    signals.next().await;
     tracing::info!("stopping");
     stop.send_replace(true);
     // A second signal ends the process at once, as it would without this.
-    tokio::select! {
-        _ = terminate.recv() => std::process::exit(1),
-        _ = interrupt.recv() => std::process::exit(1),
-    }
+    signals.next().await;
+    std::process::exit(1)
 }
 
 /// The Kubernetes cluster domain, from the pod's DNS search domains; empty if unknown.

@@ -3,7 +3,6 @@
 //! kube compares `NO_PROXY` with the proxy's address instead of the server's.
 
 use std::net::IpAddr;
-use std::os::unix::process::CommandExt as _;
 use std::path::Path;
 use std::process::Command;
 
@@ -70,10 +69,9 @@ fn restart_with_tidy_no_proxy(error: KubeconfigError) -> anyhow::Error {
     let Some(program) = std::env::current_exe().ok().filter(|_| tidy != list) else {
         return error.into();
     };
-    let mut arguments = std::env::args_os();
     let mut again = Command::new(program);
-    again.arg0(arguments.next().unwrap_or_default()).args(arguments);
-    anyhow::Error::new(again.envs(NO_PROXY.map(|name| (name, &tidy))).exec()).context(error)
+    again.args(std::env::args_os().skip(1)).envs(NO_PROXY.map(|name| (name, &tidy)));
+    anyhow::Error::new(crate::os::exec(&mut again)).context(error)
 }
 
 fn parse_network(text: &str) -> Option<IpNet> {

@@ -59,7 +59,8 @@ impl Launch {
             cause: source,
         };
         let errors = log.try_clone().map_err(failed)?;
-        let mut child = Command::new(&self.binary)
+        let mut command = Command::new(&self.binary);
+        command
             .args(["run", "--exit-when-stdin-closes", "--config"])
             .arg(&self.config)
             .args(["--name", &self.name])
@@ -67,11 +68,9 @@ impl Launch {
             .env("NO_COLOR", "1")
             .stdin(Stdio::piped())
             .stdout(log)
-            .stderr(errors)
-            // Ctrl-C at the terminal is for the operator, which stops the brokers in order.
-            .process_group(0)
-            .spawn()
-            .map_err(failed)?;
+            .stderr(errors);
+        // Ctrl-C at the terminal is for the operator, which stops the brokers in order.
+        let mut child = crate::os::spawn_detached(&mut command).map_err(failed)?;
         let pid = child.id().unwrap_or_default();
         let stdin = child.stdin.take();
         let (kill, killed) = oneshot::channel();
@@ -132,12 +131,11 @@ async fn wait(child: &mut Child, killed: oneshot::Receiver<()>) -> String {
 }
 
 fn describe(status: ExitStatus) -> String {
-    use std::os::unix::process::ExitStatusExt as _;
-    match (status.code(), status.signal()) {
-        (Some(code), _) => format!("exited with code {code}"),
-        (None, Some(signal)) => format!("was terminated by signal {signal}"),
-        (None, None) => "ended".to_owned(),
+    #[cfg(unix)]
+    if let Some(signal) = std::os::unix::process::ExitStatusExt::signal(&status) {
+        return format!("was terminated by signal {signal}");
     }
+    status.code().map_or("ended".to_owned(), |code| format!("exited with code {code}"))
 }
 
 fn open_log(path: &Path) -> Result<std::fs::File, StateError> {

@@ -15,7 +15,6 @@
 
 use std::fs::File;
 use std::io::{Read as _, Seek as _, Write as _};
-use std::os::unix::fs::{DirBuilderExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -157,7 +156,10 @@ impl StateDir {
     /// because its readiness information is stale.
     pub(crate) fn session(&self) -> Option<Session> {
         let session = self.last_session()?;
-        let is_alive = Path::new("/proc").join(session.pid.to_string()).exists();
+        let is_alive = match cfg!(target_os = "linux") {
+            true => Path::new("/proc").join(session.pid.to_string()).exists(),
+            false => self.is_running(),
+        };
         is_alive.then_some(session)
     }
 
@@ -215,7 +217,7 @@ impl std::fmt::Display for StateDir {
 /// # Errors
 /// [`StateError::Io`].
 pub(crate) fn make_private_dir(path: &Path) -> Result<(), StateError> {
-    std::fs::DirBuilder::new().recursive(true).mode(0o700).create(path).map_err(|source| {
+    crate::os::create_private_dir(path).map_err(|source| {
         StateError::Io { act: "create directory", path: path.display().to_string(), cause: source }
     })
 }
@@ -235,14 +237,17 @@ pub(crate) fn write_private(path: &Path, content: &[u8]) -> Result<(), StateErro
     let mut name = path.file_name().unwrap_or_default().to_os_string();
     name.push(".new");
     let fresh = path.with_file_name(name);
-    let mut file = File::create(&fresh).map_err(failed)?;
-    file.set_permissions(std::fs::Permissions::from_mode(0o600)).map_err(failed)?;
+    // An interrupted write may have left it.
+    let _ = std::fs::remove_file(&fresh);
+    let mut file = crate::os::create_private_file(&fresh).map_err(failed)?;
     file.write_all(content).map_err(failed)?;
     std::fs::rename(&fresh, path).map_err(failed)
 }
 
 #[cfg(test)]
 mod tests {
+    use std::os::unix::fs::PermissionsExt as _;
+
     use super::*;
 
     #[test]

@@ -9,7 +9,6 @@ use std::time::{Duration, Instant};
 use anyhow::Context as _;
 use jiff::Timestamp;
 use operator_core::policy::Teams;
-use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 
@@ -352,16 +351,14 @@ impl Up {
     }
 
     async fn run(&mut self, readiness: Readiness) -> anyhow::Result<()> {
-        let mut interrupt = signal(SignalKind::interrupt())?;
-        let mut terminate = signal(SignalKind::terminate())?;
+        let mut signals = crate::os::StopSignals::listen()?;
         let mut watch = ManifestWatch::new(self.platform.inputs.paths());
         // This starts brokers, so signal handlers and the watcher must already be in place.
         self.reload_manifests();
         let mut look = tokio::time::interval(LOOK_FOR_STOP);
         loop {
             tokio::select! {
-                _ = interrupt.recv() => break,
-                _ = terminate.recv() => break,
+                () = signals.next() => break,
                 () = watch.changed() => self.reload_manifests(),
                 () = sleep_until_or_forever(self.reload_at) => self.reload_manifests(),
                 Some(()) = self.started.1.recv() => {
@@ -391,8 +388,7 @@ impl Up {
         }
         loop {
             tokio::select! {
-                _ = interrupt.recv() => drop(self.kill.send(true)),
-                _ = terminate.recv() => drop(self.kill.send(true)),
+                () = signals.next() => drop(self.kill.send(true)),
                 ended = self.tasks.join_next() => match ended {
                     Some(ended) => self.on_task_ended(ended),
                     None => break,

@@ -1,8 +1,7 @@
 //! Writes the output directory. Never overwrites files or leaves partial output. IO.
 
-use std::fs::{self, DirBuilder, File};
+use std::fs;
 use std::io::{self, Write as _};
-use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, ensure};
@@ -40,10 +39,10 @@ fn create_files(
     files: &[(&str, Vec<u8>)],
     created: &mut Vec<PathBuf>,
 ) -> io::Result<()> {
-    DirBuilder::new().recursive(true).mode(0o700).create(dir)?;
+    crate::os::create_private_dir(dir)?;
     for (name, content) in files {
         let path = dir.join(name);
-        let mut file = File::options().write(true).create_new(true).mode(0o600).open(&path)?;
+        let mut file = crate::os::create_private_file(&path)?;
         created.push(path);
         file.write_all(content)?;
         file.sync_all()?;

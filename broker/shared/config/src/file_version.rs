@@ -1,6 +1,7 @@
 //! Detects a changed file from its metadata. Pure.
 
-use std::os::unix::fs::MetadataExt;
+use std::fs::Metadata;
+use std::time::SystemTime;
 
 /// Identifies a version of a file. Size and modification time are not enough, because `cp -p`, Nix
 /// and reproducible archives preserve that time.
@@ -8,19 +9,21 @@ use std::os::unix::fs::MetadataExt;
 pub struct FileVersion {
     /// The file's size.
     pub bytes: u64,
+    modified: Option<SystemTime>,
     inode: (u64, u64),
-    modified: (i64, i64),
     status_changed: (i64, i64),
 }
 
 impl FileVersion {
     /// The version that has this metadata.
-    pub fn from_metadata(file: &impl MetadataExt) -> Self {
-        Self {
-            bytes: file.size(),
-            inode: (file.dev(), file.ino()),
-            modified: (file.mtime(), file.mtime_nsec()),
-            status_changed: (file.ctime(), file.ctime_nsec()),
-        }
+    pub fn from_metadata(file: &Metadata) -> Self {
+        #[cfg(unix)]
+        let (inode, status_changed) = {
+            use std::os::unix::fs::MetadataExt as _;
+            ((file.dev(), file.ino()), (file.ctime(), file.ctime_nsec()))
+        };
+        #[cfg(not(unix))]
+        let (inode, status_changed) = Default::default();
+        Self { bytes: file.len(), modified: file.modified().ok(), inode, status_changed }
     }
 }

@@ -93,8 +93,10 @@ impl RawSocket {
     }
 
     /// Makes the kernel drop unsent data after `timeout` without progress. Unix sockets do not
-    /// support this, and drop it on close.
+    /// support this, and drop it on close. It has an effect only on Linux.
+    #[cfg_attr(not(target_os = "linux"), expect(unused_variables))]
     pub(in crate::worker) fn set_unsent_data_timeout(&self, timeout: Duration) {
+        #[cfg(target_os = "linux")]
         if let Some(Err(error)) = self.os_socket().map(|it| it.set_tcp_user_timeout(Some(timeout)))
         {
             tracing::debug!(%error, "cannot set the TCP user timeout");

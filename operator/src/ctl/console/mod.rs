@@ -77,12 +77,16 @@ pub(super) async fn run_console(session: &Session, args: &ConsoleArgs) -> Result
 
 /// Returns whether a launcher was started. It may run for as long as the browser does.
 fn open_browser(link: &str) -> bool {
-    let usual = if cfg!(target_os = "macos") { "open" } else { "xdg-open" };
+    let usual = match std::env::consts::OS {
+        "macos" => "open",
+        "windows" => "explorer",
+        _ => "xdg-open",
+    };
     let named = std::env::var_os("BROWSER").filter(|name| !name.is_empty());
     let mut command = tokio::process::Command::new(named.unwrap_or(usual.into()));
     command.arg(link).stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
     // Ctrl-C is for the proxy, and must not close the browser.
-    command.process_group(0).spawn().is_ok()
+    crate::os::spawn_detached(&mut command).is_ok()
 }
 
 async fn console_link(

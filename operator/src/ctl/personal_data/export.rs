@@ -1,7 +1,6 @@
 //! `export`: a user's data as one JSON document.
 
 use std::io::Write as _;
-use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result};
@@ -61,6 +60,6 @@ pub(in crate::ctl) async fn export(session: &Session, args: &ExportArgs) -> Resu
 }
 
 fn write(path: &Path, text: &str) -> std::io::Result<()> {
-    let mut file = std::fs::File::options().write(true).create_new(true).mode(0o600).open(path)?;
+    let mut file = crate::os::create_private_file(path)?;
     file.write_all(text.as_bytes()).inspect_err(|_| drop(std::fs::remove_file(path)))
 }
