@@ -47,6 +47,8 @@ nodeSelector: {}
 tolerations: []
 affinity: {}
 podAnnotations: {}
+# Additional environment variables of the operator, such as HTTPS_PROXY.
+env: []
 
 metrics:
   # Monitoring of the operator itself: true, false, or Auto (if the Prometheus operator's CRDs are installed).

@@ -62,6 +62,9 @@ spec:
             {{- end }}
             - {name: DUNLIN_LOG, value: {{ .Values.log.level | quote }}}
             - {name: DUNLIN_LOG_FORMAT, value: {{ .Values.log.format | quote }}}
+            {{- with .Values.env }}
+            {{- toYaml . | nindent 12 }}
+            {{- end }}
           ports:
             - {name: http, containerPort: 8080}
           livenessProbe:

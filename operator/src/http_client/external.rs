@@ -33,7 +33,8 @@ impl HttpClient {
         deny: AddressFilter,
     ) -> Result<Self, String> {
         let tls = (!url.starts_with("http:")).then(|| tls_config(ca)).transpose()?;
-        Ok(Self::new(tls.map(Arc::new), Arc::new(Filtered(deny)), CONNECT_TIMEOUT))
+        let dial = Filtered { deny, may_use_proxy: tls.is_some() };
+        Ok(Self::new(tls.map(Arc::new), Arc::new(dial), CONNECT_TIMEOUT))
     }
 
     /// Sends a request whose URI is absolute.
@@ -57,14 +58,21 @@ impl HttpClient {
 
 /// Connects to the addresses that it has checked, so DNS cannot change them in between.
 #[derive(Debug)]
-struct Filtered(AddressFilter);
+struct Filtered {
+    deny: AddressFilter,
+    /// A proxy resolves names itself, so it is used only where TLS verifies the server.
+    may_use_proxy: bool,
+}
 
 impl Dial for Filtered {
     fn dial<'a>(&'a self, to: &'a Endpoint) -> BoxFuture<'a, io::Result<Box<dyn Wire>>> {
         Box::pin(async move {
+            if self.may_use_proxy && let Some(tunnel) = broker_http_proxy::tunnel(&to.host, to.port).await? {
+                return Ok(Box::new(tunnel) as Box<dyn Wire>);
+            }
             let (mut attempts, mut delays) = (Vec::new(), [Duration::ZERO; 2]);
             for address in lookup_host((to.host.as_str(), to.port)).await? {
-                if let Some(reason) = self.0(address.ip()) {
+                if let Some(reason) = (self.deny)(address.ip()) {
                     return Err(io::Error::other(reason));
                 }
                 // IPv4 and IPv6 don't wait for each other.
@@ -109,7 +117,8 @@ mod tests {
         let server = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         let (host, port) = (String::from("localhost"), server.local_addr().unwrap().port());
         let to = Endpoint { name: host.clone(), server_name: host.clone(), host, port };
-        let denied = Filtered(|it| it.is_loopback().then_some("denied")).dial(&to).await;
+        let filtered = Filtered { deny: |it| it.is_loopback().then_some("denied"), may_use_proxy: false };
+        let denied = filtered.dial(&to).await;
         assert_eq!(denied.err().unwrap().to_string(), "denied");
     }
 }

@@ -2,17 +2,14 @@
 //!
 //! kube compares `NO_PROXY` with the proxy's address instead of the server's.
 
-use std::net::IpAddr;
 use std::path::Path;
 use std::process::Command;
 
 use anyhow::{Context as _, Result};
+use broker_http_proxy::{NO_PROXY, env_var, parse_network, proxy_for};
 use http::Uri;
-use ipnet::IpNet;
 use kube::Config;
 use kube::config::{KubeConfigOptions, Kubeconfig, KubeconfigError};
-
-const NO_PROXY: [&str; 2] = ["NO_PROXY", "no_proxy"];
 
 /// Reads this file, or the default ones.
 pub(crate) fn read(path: Option<&Path>) -> Result<Kubeconfig, KubeconfigError> {
@@ -52,10 +49,6 @@ fn configured_proxy_url(file: &Kubeconfig, context: Option<&str>) -> Option<Stri
     cluster.proxy_url.clone().filter(|url| !url.is_empty())
 }
 
-fn env_var(name: &str) -> Option<String> {
-    std::env::var(name).ok().filter(|value| !value.is_empty())
-}
-
 /// kube rejects empty and malformed entries, which kubectl skips. Changing this process's own
 /// environment would not be thread-safe, so it is replaced. Returns only on failure.
 fn restart_with_tidy_no_proxy(error: KubeconfigError) -> anyhow::Error {
@@ -72,80 +65,4 @@ fn restart_with_tidy_no_proxy(error: KubeconfigError) -> anyhow::Error {
     let mut again = Command::new(program);
     again.args(std::env::args_os().skip(1)).envs(NO_PROXY.map(|name| (name, &tidy)));
     anyhow::Error::new(crate::os::exec(&mut again)).context(error)
-}
-
-fn parse_network(text: &str) -> Option<IpNet> {
-    text.parse().ok().or_else(|| text.parse::<IpAddr>().ok().map(IpNet::from))
-}
-
-/// The proxy for a server, by the rules of Go's `http.ProxyFromEnvironment`.
-fn proxy_for(server: &Uri, variable: impl Fn(&str) -> Option<String>) -> Result<Option<Uri>> {
-    let is_plain = server.scheme_str() == Some("http");
-    let names =
-        if is_plain { ["HTTP_PROXY", "http_proxy"] } else { ["HTTPS_PROXY", "https_proxy"] };
-    let host = server.host().unwrap_or_default().trim_matches(['[', ']']).to_ascii_lowercase();
-    let port = server.port_u16().unwrap_or(if is_plain { 80 } else { 443 });
-    let list = NO_PROXY.into_iter().find_map(&variable).unwrap_or_default().to_ascii_lowercase();
-    let is_direct = host == "localhost"
-        || host.parse::<IpAddr>().is_ok_and(|address| address.is_loopback())
-        || list.split(',').any(|entry| matches_no_proxy(entry.trim(), &host, port));
-    let Some(proxy) = names.into_iter().find_map(&variable).filter(|_| !is_direct) else {
-        return Ok(None);
-    };
-    let url = if proxy.contains("://") { proxy } else { format!("http://{proxy}") };
-    // The value may contain a password.
-    url.parse().ok().with_context(|| format!("{} is not a URL", names[0])).map(Some)
-}
-
-/// Whether one entry of `NO_PROXY` matches a server.
-fn matches_no_proxy(entry: &str, host: &str, port: u16) -> bool {
-    let (name, wanted) = match entry.rsplit_once(':').filter(|_| parse_network(entry).is_none()) {
-        Some((name, wanted)) => (name.trim_matches(['[', ']']), Some(wanted)),
-        None => (entry, None),
-    };
-    let is_host = match (parse_network(name), host.parse::<IpAddr>()) {
-        _ if name == "*" => true,
-        (Some(network), Ok(address)) => network.contains(&address),
-        (None, Err(_)) if !name.is_empty() => match name.trim_start_matches('*') {
-            domain if domain.starts_with('.') => host.ends_with(domain),
-            _ => host == name || host.ends_with(&format!(".{name}")),
-        },
-        _ => false,
-    };
-    is_host && wanted.is_none_or(|wanted| wanted.parse() == Ok(port))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn no_proxy_is_compared_with_the_server() {
-        for (server, list, is_direct) in [
-            ("api.corp.example", "", false),
-            ("api.corp.example", "proxy.example", false),
-            ("api.corp.example", "*", true),
-            ("api.corp.example", ", CORP.example ,", true),
-            ("corp.example", ".corp.example", false),
-            ("api.corp.example", "*.corp.example", true),
-            ("api.notcorp.example", "corp.example", false),
-            ("api.corp.example:6443", "corp.example:443", false),
-            ("api.corp.example", "corp.example:443", true),
-            ("10.1.2.3:6443", "10.0.0.0/8", true),
-            ("10.1.2.3:6443", "2.3,10.1.2.3:443", false),
-            ("[fd00::1]:6443", "fd00::/8", true),
-            ("[fd00::1]:6443", "[fd00::1]:6443", true),
-            ("localhost:6443", "", true),
-            ("127.0.0.1:6443", "", true),
-        ] {
-            let variable = |name: &str| match name {
-                "https_proxy" => Some("proxy.example:3128".to_owned()),
-                "NO_PROXY" => Some(list.to_owned()),
-                _ => None,
-            };
-            let proxy = proxy_for(&format!("https://{server}").parse().unwrap(), variable).unwrap();
-            let expected = (!is_direct).then(|| Uri::from_static("http://proxy.example:3128"));
-            assert_eq!(proxy, expected, "{server} with {list:?}");
-        }
-    }
 }

@@ -12,6 +12,7 @@ use hyper_util::rt::TokioIo;
 use crate::failure::{Failure, Result};
 use crate::net::{self, SocketTask, Stream};
 use crate::pool::Protocol;
+use crate::tls::client_config;
 
 /// Maximum size of an HTTP body or MySQL packet.
 pub const REPLY_BYTES_MAX: usize = 1 << 20;
@@ -109,7 +110,13 @@ impl Protocol for Endpoint {
     async fn connect(&self) -> Result<Self::Connection> {
         let address =
             net::host_and_port(&self.authority, if self.tls.is_some() { 443 } else { 80 })?;
-        Ok(start_http1(net::connect(address, self.tls.as_ref()).await?).await?)
+        let stream = match &self.tls {
+            Some(tls) if let Some(tunnel) = broker_http_proxy::tunnel(address.0, address.1).await? => {
+                net::tls_handshake(tunnel, address.0, client_config(tls).await?.into()).await?
+            }
+            tls => net::connect(address, tls.as_ref()).await?,
+        };
+        Ok(start_http1(stream).await?)
     }
 
     async fn exchange(

@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 
 use super::{Failure, Reason};
 use crate::cluster::ValidatedCluster;
-use crate::cluster::build::{metadata, pod_security};
+use crate::cluster::build::{CONTAINER_NAME, metadata, pod_security};
 use crate::cluster::names::{ADMIN_PORT, MANAGED_BY_LABEL, MANAGER, NAME_LABEL};
 
 /// The environment variable with a Job's instructions.
@@ -152,11 +152,13 @@ pub fn build(request: &JobRequest<'_>) -> Job {
     });
     // An older image would ignore the encryption settings, but rejects an unknown argument.
     let encrypted = (is_backup && request.spec.encryption.is_some()).then_some("--encrypted");
+    let brokers = cluster.pod_template.get("spec").unwrap_or(&Value::Null);
+    let order = json!({"name": ORDER_VARIABLE, "value": request.instructions});
     let container = json!({
         "name": "backup",
         "image": request.image,
         "args": std::iter::once("backup-job").chain(encrypted).collect::<Vec<_>>(),
-        "env": [{"name": ORDER_VARIABLE, "value": request.instructions}],
+        "env": Vec::from_iter(std::iter::once(&order).chain(proxy_variables(brokers))),
         "volumeMounts": mounts.collect::<Vec<_>>(),
         "terminationMessagePolicy": "FallbackToLogsOnError",
         "resources": {
@@ -169,7 +171,6 @@ pub fn build(request: &JobRequest<'_>) -> Job {
             "capabilities": {"drop": ["ALL"]},
         },
     });
-    let brokers = cluster.pod_template.get("spec").unwrap_or(&Value::Null);
     let pull_secrets: Vec<_> = cluster.pull_secrets.iter().map(|n| json!({"name": n})).collect();
     let pod = json!({
         "restartPolicy": "Never",
@@ -199,6 +200,16 @@ pub fn build(request: &JobRequest<'_>) -> Job {
             "template": {"metadata": of_pod, "spec": pod},
         },
     }))
+}
+
+/// The proxy settings in the brokers' pod template.
+fn proxy_variables(pod: &Value) -> impl Iterator<Item = &Value> {
+    let containers = pod["containers"].as_array().into_iter().flatten();
+    let brokers = containers.filter(|it| it["name"] == CONTAINER_NAME);
+    brokers.filter_map(|it| it["env"].as_array()).flatten().filter(|variable| {
+        let name = variable["name"].as_str().unwrap_or_default();
+        ["HTTPS_PROXY", "NO_PROXY"].iter().any(|it| it.eq_ignore_ascii_case(name))
+    })
 }
 
 fn volumes(request: &JobRequest<'_>) -> Vec<Value> {

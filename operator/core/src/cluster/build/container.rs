@@ -19,7 +19,7 @@ use crate::cluster::names::{ADMIN_PORT, PEER_PORT};
 use crate::rollout::is_at_least;
 
 /// The name of the container in a broker's pod.
-pub(in crate::cluster) const CONTAINER_NAME: &str = "broker";
+pub(crate) const CONTAINER_NAME: &str = "broker";
 /// The name of the data volume.
 pub(super) const DATA_VOLUME: &str = "data";
 /// The name of the volume with configuration, certificates and trust.

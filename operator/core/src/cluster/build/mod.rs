@@ -28,7 +28,7 @@ mod workers;
 mod build_test;
 
 pub use config_map::{ACCEPTED, TrustAnchors};
-pub(super) use container::CONTAINER_NAME;
+pub(crate) use container::CONTAINER_NAME;
 pub(super) use peer_discovery::TOKEN_DIR;
 pub use peer_discovery::{PeerDiscoveryRbac, has_token};
 pub use requests::has_default_requests;
