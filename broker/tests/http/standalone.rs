@@ -6,6 +6,7 @@ use serde_json::json;
 
 use super::{Curl, Raw, check, column, listener, next, single};
 use crate::rules::fixture::Single;
+use crate::rules::{republish, rule};
 use crate::support::eventually;
 use crate::support::metrics::number;
 
@@ -194,4 +195,26 @@ fn a_refusing_session_queue_answers_429_with_and_without_a_key() {
     crate::support::eventually("a key changes nothing", || {
         curl.key("a").post("/topics/t?qos=1", "x").status() == 429
     });
+}
+
+#[test]
+fn a_trace_context_passes_through_a_republish_to_a_sink_and_a_retry_may_have_another() {
+    let (sender, traces) = std::sync::mpsc::channel();
+    let web = test_servers::Web::start(move |request| {
+        let _ = sender.send((request.body.clone(), request.header("traceparent").map(str::to_owned)));
+        (200, String::new())
+    });
+    let sink = format!("[[sink]]\nname = 'web'\nhttp.url = {:?}\n", web.url("/"));
+    let post = r#"{ sink = { name = "web", body = "${payload}" } }"#;
+    let first = rule("first", r#"SELECT payload FROM "a""#, &[&republish("b", "${payload}")]);
+    let second = rule("second", r#"SELECT payload FROM "b""#, &[post]);
+    let tables = format!("{sink}{first}{second}ordered = true\n");
+    let Some((_broker, curl, _)) = single(&tables) else { return };
+    let parent = |span: u8| format!("00-{:032x}-{span:016x}-01", 7);
+    for (key, parent) in [("1", parent(1)), ("1", parent(2)), ("2", "invalid".into())] {
+        let curl = curl.key(key).with("-H", &format!("traceparent: {parent}"));
+        check(&curl.post("/topics/a?qos=1", key), 200, "");
+    }
+    let received = [(); 2].map(|()| eventually("the sink gets a request", || traces.try_recv().ok()));
+    assert_eq!(received, [("1".into(), Some(parent(1))), ("2".into(), None)]);
 }

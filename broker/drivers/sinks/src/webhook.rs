@@ -107,7 +107,7 @@ impl Webhook {
         common: &Common,
     ) -> Vec<Outcome> {
         let runs = bisect::adjacent_ranges(calls, |a, b| {
-            self.is_batched() && (a.method, &a.path, &a.headers) == (b.method, &b.path, &b.headers)
+            self.is_batched() && (a.method, &a.path) == (b.method, &b.path) && untraced(a).eq(untraced(b))
         });
         let written = bisect::write(runs, |run| async move {
             let (items, calls) = (&items[run.clone()], &calls[run]);
@@ -158,7 +158,8 @@ impl Webhook {
             headers.insert(CONTENT_TYPE, content_type.parse()?);
         }
         headers.extend(common.headers.clone());
-        for (name, value) in &first.headers {
+        // A request can belong to only one trace.
+        for (name, value) in first.headers.iter().filter(|it| calls.len() == 1 || !is_trace(&it.0)) {
             let value =
                 HeaderValue::from_bytes(value).map_err(|e| Failure::from(e).context(name))?;
             headers.insert(name.parse::<HeaderName>()?, value);
@@ -170,6 +171,14 @@ impl Webhook {
         *request.headers_mut() = headers;
         Ok(request)
     }
+}
+
+fn is_trace(header: &str) -> bool {
+    broker_integration_spec::TRACE_HEADERS.contains(&header)
+}
+
+fn untraced(call: &HttpRequest) -> impl Iterator<Item = (&str, &[u8])> {
+    call.headers.iter().map(|(name, value)| (&**name, &**value)).filter(|(name, _)| !is_trace(name))
 }
 
 impl Driver for Webhook {

@@ -14,6 +14,7 @@ mod rule;
 mod sample_run;
 mod statement;
 mod templates;
+mod trace_context;
 
 pub use dry_run::RowPreview;
 pub use http::HttpRequest;
@@ -24,3 +25,4 @@ pub use request::{Request, RequestTemplate};
 pub use rule::{Action, Rule, check};
 pub use sample_run::{DryRunAction, DryRunRow, Outcome, RuleDryRun, SampleError};
 pub use statement::SqlRequest;
+pub use trace_context::{TRACE_HEADERS, trace_context};

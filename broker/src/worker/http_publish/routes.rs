@@ -14,6 +14,7 @@ use broker_policy::realm::login_name;
 use bytes::{Buf as _, Bytes};
 use http_body_util::BodyExt as _;
 use hyper::body::{Body as _, Incoming};
+use broker_integration_spec::{TRACE_HEADERS, trace_context};
 use ring::digest::{Context, SHA256};
 use tokio::time::{Instant, timeout_at};
 
@@ -50,6 +51,7 @@ struct Call<'a> {
     account: &'a Account,
     quotas: Option<Box<RateLimit>>,
     key: Option<&'a [u8]>,
+    trace: Vec<(&'static str, &'a str)>,
     now: Millis,
 }
 
@@ -85,6 +87,7 @@ pub(super) async fn execute_request(
         account: &account,
         quotas,
         key: request::idempotency_key(&head.headers)?,
+        trace: trace_context(|name| head.headers.get(name)?.to_str().ok()),
         now: shared.clock.now(),
     };
     match asked? {
@@ -291,13 +294,17 @@ impl Call<'_> {
     /// The packet of the message on a line, if the limits and the quotas allow it.
     fn prepare_publish(
         &self,
-        message: Message,
+        mut message: Message,
         line: usize,
         id: PacketId,
     ) -> Result<(Vec<u8>, PublishOptions), HttpOutcome> {
         let payload_max = self.listener.payload_bytes_max as usize;
         if payload_max != 0 && message.payload.len() > payload_max {
             return Err(HttpOutcome::too_large("the payload", payload_max));
+        }
+        let own = message.user_properties.len();
+        if !message.user_properties.iter().any(|(name, _)| TRACE_HEADERS.contains(&&**name)) {
+            message.user_properties.extend(self.trace.iter().map(|&(name, it)| (name.into(), it.into())));
         }
         let packet = message.encode_publish(id, &self.limits)?;
         if let Some(quotas) = &self.quotas {
@@ -310,7 +317,8 @@ impl Call<'_> {
         }
         let mut terms = PublishOptions { qos: message.qos, key: None };
         if let Some(id) = self.idempotency_id(line) {
-            // The Packet Identifier depends on the other lines, so it must not count.
+            // A retry may have another trace context and Packet Identifier, so they must not count.
+            message.user_properties.truncate(own);
             let plain = message.encode_publish(PacketId::MIN, &self.limits)?;
             let mount_point = self.listener.mount_point.as_deref().unwrap_or_default();
             let [message, _] = hash(&[mount_point.as_bytes(), &[message.qos.as_u8()], &plain]);

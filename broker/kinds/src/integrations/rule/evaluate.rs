@@ -9,7 +9,7 @@ use broker_core::codec::packet::{Publish, PublishProperties};
 use broker_core::feed::{Publication, Queued, Stamp};
 use broker_core::router::Message;
 use broker_core::types::{Millis, QoS};
-use broker_integration_spec::{Action, PublishTemplate, Rule};
+use broker_integration_spec::{Action, PublishTemplate, Rule, TRACE_HEADERS, trace_context};
 use broker_policy::external_user::displayed_username;
 use broker_process::wall_clock;
 use broker_redact::Sensitive;
@@ -147,7 +147,8 @@ impl Evaluator {
         let cause = &queued.stamp;
         let (template, feed) = match action {
             Action::Sink { template, .. } => {
-                let request = template.render(row, &cause.client_id).map_err(|e| e.to_string())?;
+                let mut request = template.render(row, &cause.client_id).map_err(|e| e.to_string())?;
+                request.add_trace_context(&trace_of(&queued.message));
                 let bytes = request.bytes();
                 outputs.requests.push((origin, Arc::new(request)));
                 return Ok(bytes);
@@ -214,6 +215,12 @@ pub fn with_sql_message<T>(
     Some(run(&message))
 }
 
+fn trace_of(message: &Message) -> Vec<(&str, &str)> {
+    let Some(publish) = message.as_publish() else { return Vec::new() };
+    let all = publish.properties.user_properties;
+    trace_context(|wanted| all.iter().find_map(|(name, value)| (name == wanted).then_some(value)))
+}
+
 /// `hops` goes into the path, since another broker's bridge may fetch the message without its stamp.
 fn message_of(
     template: &PublishTemplate,
@@ -225,7 +232,10 @@ fn message_of(
     let pairs = rendered.user_properties.iter().map(|(name, value)| (&**name, value.as_str()));
     let path = hops.map(|hops| broker_bridge::with_hops(&rendered.payload, None, hops));
     let pairs = path.iter().map(|path| (broker_bridge::PATH, path.as_str())).chain(pairs);
-    let pairs: Vec<_> = pairs.chain(cause.as_publish().as_ref().and_then(loop_guard)).collect();
+    let mut pairs: Vec<_> = pairs.chain(cause.as_publish().as_ref().and_then(loop_guard)).collect();
+    if !pairs.iter().any(|(name, _)| TRACE_HEADERS.contains(name)) {
+        pairs.extend(trace_of(cause));
+    }
     let user_properties = UserProperties::from_pairs(&pairs);
     let publish = Publish {
         dup: false,
