@@ -11,7 +11,11 @@ use crate::schema;
 /// Each new value of this annotation starts one backup.
 pub const RUN_ANNOTATION: &str = "mqtt.dunlin.io/run";
 
-/// If this annotation is `true`, each archive is a full backup in a single file.
+/// The amount of earlier packs that each backup reads back, such as `10Gi`.
+pub const VERIFY_BYTES_ANNOTATION: &str = "mqtt.dunlin.io/verify-bytes";
+
+/// If this annotation is `true`, each archive is a full backup in a single file. If it is `false`,
+/// archives share packs. Without it, a series keeps its format, and a new one has packs.
 pub const SELF_CONTAINED_ANNOTATION: &str = "mqtt.dunlin.io/self-contained";
 
 /// On a ServiceAccount, this annotation lets MqttBackups use the account's role. Its value lists the

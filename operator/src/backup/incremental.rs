@@ -6,7 +6,7 @@ use broker_backup::{KnownPacks, PackId, PackReference, Part};
 use bytes::Bytes;
 use futures::TryStreamExt as _;
 use futures::future::try_join_all;
-use operator_core::backup::pack_retention::{Catalogue, PackFile, PackIndex};
+use operator_core::backup::pack_retention::{Catalogue, PackFile, PackIndex, PackSettings};
 use operator_core::backup::{Failure, Reason, Series};
 use tokio::sync::mpsc;
 
@@ -40,6 +40,8 @@ pub(super) struct PackUpload<'a> {
     used: BTreeSet<PackFile>,
     /// The name of this backup's index, once it is stored.
     index: Option<String>,
+    /// Whether the archive may use packs. It then always gets an index, which marks the series.
+    pub(super) is_incremental: bool,
     /// The time in the archive's name, in Unix seconds; initially the earliest permitted one.
     pub(super) time: i64,
 }
@@ -50,6 +52,7 @@ impl<'a> PackUpload<'a> {
         store: &ArchiveStore,
         series: &'a Series,
         encryption: Option<&'a EncryptionKeys>,
+        settings: PackSettings,
     ) -> Result<Self, Failure> {
         let directory = PackDirectory { store: store.clone(), name: series.pack_directory() };
         let catalogue = directory.load_catalogue(series, i64::MAX).await?;
@@ -57,7 +60,7 @@ impl<'a> PackUpload<'a> {
         let _ = directory.remove_garbage(&catalogue).await;
         let mut reusable = BTreeMap::new();
         let (due, trusted): (Vec<_>, _) =
-            catalogue.reusable_packs().into_iter().partition(|pack| pack.1);
+            catalogue.reusable_packs(settings.verified_bytes).into_iter().partition(|pack| pack.1);
         reusable.extend(trusted.into_iter().map(|(file, _)| (file.id, file)));
         for batch in due.chunks(READS_MAX) {
             let checks =
@@ -77,6 +80,7 @@ impl<'a> PackUpload<'a> {
         }
         let (written, used, time) = (Vec::new(), BTreeSet::new(), catalogue.next_time());
         Ok(Self {
+            is_incremental: settings.is_self_contained.map_or(catalogue.is_incremental(), |it| !it),
             series,
             encryption,
             directory,
@@ -161,7 +165,7 @@ impl<'a> PackUpload<'a> {
     }
 
     async fn commit(&mut self) -> Result<(), Failure> {
-        if self.used.is_empty() && !self.catalogue.has_packs() {
+        if !self.is_incremental && !self.catalogue.has_packs() {
             return Ok(());
         }
         // A backup that has already lost must not make the winner's packs unusable with its index.

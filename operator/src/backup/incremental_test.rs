@@ -10,7 +10,7 @@ use broker_backup::{BackupReader, BackupWriter, Chunks, KnownPacks, Packer};
 use bytes::Bytes;
 use futures::FutureExt as _;
 use futures::executor::block_on;
-use operator_core::backup::pack_retention::{Catalogue, PackFile, PackIndex};
+use operator_core::backup::pack_retention::{Catalogue, PackFile, PackIndex, PackSettings};
 use operator_core::backup::{Failure, Identities, Reason, Series};
 
 use super::archive;
@@ -77,7 +77,7 @@ fn download(stream: Numbers, secret: u8, known: Option<Bytes>) -> io::Result<Vec
 struct Site {
     memory: Arc<MemoryStore>,
     keep: u32,
-    is_self_contained: bool,
+    packs: PackSettings,
     secret: u8,
     seal: Option<EncryptionKeys>,
 }
@@ -92,9 +92,9 @@ impl Site {
     }
 
     async fn start(&self, numbers: impl IntoIterator<Item = u32>) -> Result<String, Failure> {
-        let Self { keep, is_self_contained, secret, .. } = *self;
+        let Self { keep, packs, secret, .. } = *self;
         let series = Series { cluster: "iot/fleet".into(), backup: "nightly".into() };
-        let task = BackUp { series, keep, is_self_contained, predecessor: None, brokers: vec![] };
+        let task = BackUp { series, keep, packs, predecessor: None, brokers: vec![] };
         let stream = Numbers(Vec::from_iter(numbers));
         let open = |known| async move {
             Ok((String::new(), once(download(stream, secret, known).unwrap())))
@@ -340,7 +340,7 @@ fn pack_names_cannot_be_derived_from_the_content() {
 fn self_contained_and_incremental_archives_share_a_series() {
     let mut site = Site::keeping(2);
     for (is_self_contained, packs) in [(true, 0), (false, 3), (true, 3), (true, 0)] {
-        site.is_self_contained = is_self_contained;
+        site.packs.is_self_contained = Some(is_self_contained);
         site.back_up(0..3);
         assert!(
             site.names(".backup").iter().all(|name| site.restore(name).unwrap() == state(0..3))
@@ -358,7 +358,21 @@ fn a_terabyte_of_packs_is_verified_over_four_backups() {
         let (index, text) = PackIndex { round, files }.encode(1, 0);
         let mut catalogue = Catalogue::new(&[1], &listing);
         catalogue.add_index(&index, text.as_bytes());
-        verified.extend(catalogue.reusable_packs().into_iter().filter(|(_, is_due)| *is_due));
+        verified.extend(catalogue.reusable_packs(256 << 30).into_iter().filter(|(_, is_due)| *is_due));
+        assert!(catalogue.reusable_packs(0).iter().all(|(_, is_due)| !is_due));
         assert_eq!(verified.len() as u64, (round - 6) * 256);
+    }
+}
+
+#[test]
+fn a_series_of_single_files_stays_so_and_a_new_one_uses_packs_once_it_has_a_stream() {
+    for (first, packs) in [(Some(true), 0), (None, 3)] {
+        let mut site = Site::keeping(1);
+        site.packs.is_self_contained = first;
+        site.back_up([]);
+        site.packs.is_self_contained = None;
+        site.back_up([]);
+        site.back_up(0..3);
+        assert_eq!(site.names(".pack").len(), packs);
     }
 }

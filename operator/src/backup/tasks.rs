@@ -12,10 +12,9 @@ use futures::future::join;
 use futures::{StreamExt as _, TryStreamExt as _};
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
-use kube::ResourceExt as _;
-use operator_api::MqttBackup;
-use operator_api::backup::{ArchiveReport, SELF_CONTAINED_ANNOTATION};
+use operator_api::backup::ArchiveReport;
 use operator_api::cluster::BackupSource;
+use operator_core::backup::pack_retention::PackSettings;
 use operator_core::backup::{
     ArchiveSelector, ENCRYPTED_SUFFIX, Failure, Identities, IdentityImport, Reason, Series,
 };
@@ -46,18 +45,13 @@ pub(crate) struct BackUp {
     pub(crate) series: Series,
     pub(crate) keep: u32,
     #[serde(default)]
-    pub(crate) is_self_contained: bool,
+    pub(crate) packs: PackSettings,
     /// The clusterID in the archive that the cluster was restored from.
     pub(crate) predecessor: Option<String>,
     pub(crate) brokers: Vec<BrokerEndpoint>,
 }
 
 impl BackUp {
-    /// Whether `backup` has disabled incremental backups.
-    pub(crate) fn is_self_contained(backup: &MqttBackup) -> bool {
-        backup.annotations().get(SELF_CONTAINED_ANNOTATION).is_some_and(|value| value == "true")
-    }
-
     /// Writes and verifies an archive, and only then removes old ones.
     pub(crate) async fn run(
         &self,
@@ -87,8 +81,8 @@ impl BackUp {
                 store.remove(left).await?;
             }
         }
-        let mut packs = PackUpload::start(store, series, seal).await?;
-        let known = (!self.is_self_contained).then(|| packs.known_packs().encode().into());
+        let mut packs = PackUpload::start(store, series, seal, self.packs).await?;
+        let known = packs.is_incremental.then(|| packs.known_packs().encode().into());
         let (revision, mut state) = open(known).await?;
         let at = Timestamp::now();
         let earliest = Timestamp::from_second(packs.time).unwrap_or(at).max(at);

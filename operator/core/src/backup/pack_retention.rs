@@ -12,16 +12,51 @@ use std::fmt;
 
 use broker_backup::PackId;
 use data_encoding::HEXLOWER;
+use operator_api::backup::{SELF_CONTAINED_ANNOTATION, VERIFY_BYTES_ANNOTATION};
+use operator_api::{MqttBackup, measure};
+use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
+
+use super::{Failure, Reason};
 
 /// The size of an archive without its packs that fits into one S3 upload.
 pub const ARCHIVE_BYTES_MAX: u64 = 256 << 30;
 /// The size of streams whose packs fit into one S3 listing.
 pub const STREAM_BYTES_MAX: u64 = 8 << 40;
-/// The approximate size of the indexed packs that one backup verifies.
-const VERIFIED_BYTES_MAX: u64 = 256 << 30;
 
 const INDEX_SUFFIX: &str = ".index";
+
+/// How an MqttBackup uses packs, from its annotations.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PackSettings {
+    /// Whether each archive is a single file; `None` keeps the format of the series.
+    pub is_self_contained: Option<bool>,
+    /// The approximate size of the indexed packs that one backup verifies.
+    pub verified_bytes: u64,
+}
+
+impl Default for PackSettings {
+    fn default() -> Self {
+        Self { is_self_contained: None, verified_bytes: 256 << 30 }
+    }
+}
+
+impl PackSettings {
+    /// Reads the annotations.
+    ///
+    /// # Errors
+    /// The amount is not a quantity.
+    pub fn of(backup: &MqttBackup) -> Result<Self, Failure> {
+        let annotation = |name: &str| backup.metadata.annotations.as_ref()?.get(name);
+        let default = Some(Self::default().verified_bytes);
+        let bytes = annotation(VERIFY_BYTES_ANNOTATION).map_or(default, |it| measure::bytes(it));
+        let advice = format!("set the annotation {VERIFY_BYTES_ANNOTATION} to an amount such as 10Gi");
+        Ok(Self {
+            is_self_contained: annotation(SELF_CONTAINED_ANNOTATION).map(|it| it == "true"),
+            verified_bytes: bytes.ok_or(Reason::JobFailed.with_message(advice))?,
+        })
+    }
+}
 
 fn checksum(content: &[u8]) -> [u8; 16] {
     let digest = Sha256::digest(content);
@@ -186,6 +221,12 @@ impl Catalogue {
         !self.packs.is_empty()
     }
 
+    /// Whether the series is new or has used packs. Scripts may rely on the single files of another.
+    #[must_use]
+    pub fn is_incremental(&self) -> bool {
+        self.oldest_archive.is_none() || self.has_packs() || !self.indexes.is_empty()
+    }
+
     /// The newest intact index; empty if there is none.
     #[must_use]
     pub const fn newest_index(&self) -> &PackIndex {
@@ -203,11 +244,11 @@ impl Catalogue {
     /// The reusable packs, and whether to verify each first. Large series are verified in rotation,
     /// but the packs of an interrupted backup always.
     #[must_use]
-    pub fn reusable_packs(&self) -> Vec<(PackFile, bool)> {
+    pub fn reusable_packs(&self, verified_bytes: u64) -> Vec<(PackFile, bool)> {
         let files = || self.packs.iter().filter(|(_, is_reusable)| **is_reusable).map(|(f, _)| *f);
         let bytes: u64 = files().map(|file| u64::from(file.bytes)).sum();
-        let (rounds, (time, index)) = (bytes.div_ceil(VERIFIED_BYTES_MAX).max(1), &self.newest);
-        let is_due = |file: PackFile| u64::from(file.id[0]) % rounds == index.round % rounds;
+        let (rounds, (time, index)) = (bytes.div_ceil(verified_bytes.max(1)).clamp(1, 256), &self.newest);
+        let is_due = |file: PackFile| verified_bytes > 0 && u64::from(file.id[0]) % rounds == index.round % rounds;
         files().map(|file| (file, file.time > *time || is_due(file))).collect()
     }
 

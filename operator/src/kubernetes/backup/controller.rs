@@ -10,6 +10,7 @@ use k8s_openapi::api::batch::v1::Job;
 use kube::runtime::reflector::ObjectRef;
 use kube::{Resource as _, ResourceExt as _};
 use operator_api::{MqttBackup, MqttBackupStatus};
+use operator_core::backup::pack_retention::PackSettings;
 use operator_core::backup::job::{JobKind, JobRequest, Progress, identities_secret, owned};
 use operator_core::backup::{Failure, Identities, Reason, Series, status};
 use operator_core::cluster::names::REPLICAS_MAX;
@@ -169,7 +170,7 @@ async fn start_job(
     let task = Task::BackUp(BackUp {
         series: Series::of(backup),
         keep: backup.spec.keep,
-        is_self_contained: BackUp::is_self_contained(backup),
+        packs: PackSettings::of(backup)?,
         predecessor: job_secret_transfer::find_import(scope, cluster)
             .map(|found| found.identities.cluster_id.clone()),
         brokers: (0..REPLICAS_MAX)

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use kube::ResourceExt as _;
 use operator_api::MqttBackup;
 use operator_api::backup::{ArchiveReport, Attempt, RUN_ANNOTATION};
+use operator_core::backup::pack_retention::PackSettings;
 use operator_core::backup::{Failure, Identities, Reason, Series, status};
 use operator_core::cluster::ValidatedCluster;
 use tokio::task::JoinSet;
@@ -140,7 +141,7 @@ impl ClusterTask {
         let task = BackUp {
             series,
             keep: backup.spec.keep,
-            is_self_contained: BackUp::is_self_contained(backup),
+            packs: PackSettings::of(backup)?,
             predecessor,
             brokers: self.brokers.endpoints(),
         };
