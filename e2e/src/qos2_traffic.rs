@@ -71,7 +71,7 @@ impl Exchange {
     ) -> Result<Self> {
         let seen = Arc::<Seen>::default();
         let receiver = Arc::<Mutex<Receiver>>::default();
-        let run = RUNS.fetch_add(1, Ordering::Relaxed);
+        let run = format!("{}-{}", std::process::id(), RUNS.fetch_add(1, Ordering::Relaxed));
         let (id, sender_id) = (format!("once-in-{run}"), format!("once-out-{run}"));
         let mut first = open(control_room(0), &id).await?;
         receiver.lock().await.begin(&mut first.1, "fleet/+/telemetry/once").await?;

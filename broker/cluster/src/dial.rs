@@ -65,6 +65,9 @@ pub(super) async fn run(shared: Arc<Shared>) {
     }
 }
 
+/// An outage is logged once, after this many failed attempts.
+const FAILURES_BEFORE_WARNING: u32 = 8;
+
 /// Keeps reconnecting to one address. Stops on `forget` (after any established link closes), or if
 /// the address is this node's own.
 async fn redial_loop(shared: Arc<Shared>, address: SocketAddr, forget: Arc<Notify>) {
@@ -95,7 +98,12 @@ async fn redial_loop(shared: Arc<Shared>, address: SocketAddr, forget: Arc<Notif
                 shared.record_refusal("cannot establish an outbound peer link", *refusal);
             }
             Err(HandshakeError::Broken(reason)) => {
-                tracing::debug!(%address, reason, "cannot connect to a peer");
+                // Brokers start at different times, so the first failures are normal.
+                if backoff.failures == FAILURES_BEFORE_WARNING {
+                    tracing::warn!(%address, reason, "cannot connect to a peer");
+                } else {
+                    tracing::debug!(%address, reason, "cannot connect to a peer");
+                }
             }
         }
         tokio::select! {

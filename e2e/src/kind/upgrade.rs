@@ -163,7 +163,7 @@ pub(super) async fn stop(cluster: &Cluster, from: &str, bad: &str) -> Result<()>
     let edit = |spec| cluster.patch("mqttcluster", NAME, &json!({"spec": spec}));
     let leap_day = json!([{"schedule": "0 0 29 2 *", "duration": "1m"}]);
     edit(
-        json!({"version": bad, "rollout": {"onFailure": "Stop", "maintenanceWindows": leap_day}}),
+        json!({"version": bad, "image": {"pullPolicy": "Never"}, "rollout": {"onFailure": "Stop", "maintenanceWindows": leap_day}}),
     )?;
     until_reason(cluster, "Upgrading", "WindowClosed").await?;
     let plan = cluster.get("mqttcluster", NAME)?["status"]["plan"].to_string();
@@ -176,7 +176,7 @@ pub(super) async fn stop(cluster: &Cluster, from: &str, bad: &str) -> Result<()>
     ensure!(ready == Some(2), "the other two serve, not {ready:?}");
     let seen = running(cluster)?;
     ensure!(seen.iter().filter(|v| *v == from).count() == 2, "two run {from}: {seen:?}");
-    edit(json!({"version": from, "rollout": {"onFailure": "Revert"}}))?;
+    edit(json!({"version": from, "image": null, "rollout": {"onFailure": "Revert"}}))?;
     all_run(cluster, from, Duration::from_secs(240)).await?;
     cluster.wait_all_ready(Duration::from_secs(60)).await
 }

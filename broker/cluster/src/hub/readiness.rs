@@ -213,7 +213,7 @@ impl Readiness {
     ) -> Result<bool, ReadinessDecision> {
         match (facts.phase, facts.role) {
             (RaftPhase::Uninitialised, _) => Err(self.fence_non_member(
-                "the data directory is empty: bootstrap the cluster here or add this broker to it",
+                "the data directory is empty, and this broker has not joined a cluster yet",
             )),
             (_, RaftRole::None) => {
                 Err(self.fence_non_member("this broker is not a member of the cluster"))

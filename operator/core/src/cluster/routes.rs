@@ -123,7 +123,9 @@ pub fn route_blocker(kind: &str, live: &Value) -> Option<Obstacle> {
 #[must_use]
 pub fn routes_condition(obstacles: &[(String, Obstacle)]) -> Finding {
     let Some((_, first)) = obstacles.first() else {
-        return Finding::new(ROUTES_ACCEPTED, true, "Accepted", "the Gateways accept every route");
+        let message = "the Gateways accept every route. If a console with HTTPS is still \
+                       unreachable, its Gateway may ignore BackendTLSPolicies: set console.protocol to http";
+        return Finding::new(ROUTES_ACCEPTED, true, "Accepted", message);
     };
     let messages = obstacles.iter().map(|(object, it)| format!("{object}: {}", it.message));
     Finding::new(ROUTES_ACCEPTED, false, first.reason, Vec::from_iter(messages).join("; "))
