@@ -36,7 +36,8 @@ pub(super) fn reason(error: &io::Error, certificate: Option<&CertificateDer<'sta
         | io::ErrorKind::ConnectionAborted
         | io::ErrorKind::BrokenPipe => {
             "the client closed the connection during the handshake, possibly because it does not \
-             trust the broker's certificate"
+             trust the broker's certificate. Browsers also do this if the listener requests client \
+             certificates: set clientCertificates (client_certificates) to none"
                 .to_owned()
         }
         _ => error.to_string(),
