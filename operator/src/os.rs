@@ -26,7 +26,9 @@ pub(crate) fn create_private_dir(path: &Path) -> io::Result<()> {
 }
 
 /// Starts a child process that does not get the terminal's Ctrl-C.
-pub(crate) fn spawn_detached(command: &mut tokio::process::Command) -> io::Result<tokio::process::Child> {
+pub(crate) fn spawn_detached(
+    command: &mut tokio::process::Command,
+) -> io::Result<tokio::process::Child> {
     #[cfg(unix)]
     command.process_group(0);
     #[cfg(windows)]
@@ -46,7 +48,10 @@ pub(crate) fn exec(command: &mut std::process::Command) -> io::Error {
 }
 
 /// SIGINT and SIGTERM, or Ctrl-C on Windows.
-pub(crate) struct StopSignals(#[cfg(unix)] [Signal; 2], #[cfg(windows)] tokio::signal::windows::CtrlC);
+pub(crate) struct StopSignals(
+    #[cfg(unix)] [Signal; 2],
+    #[cfg(windows)] tokio::signal::windows::CtrlC,
+);
 
 impl StopSignals {
     pub(crate) fn listen() -> io::Result<Self> {

@@ -201,7 +201,7 @@ fn a_refusing_session_queue_answers_429_with_and_without_a_key() {
 fn a_trace_context_passes_through_a_republish_to_a_sink_and_a_retry_may_have_another() {
     let (sender, traces) = std::sync::mpsc::channel();
     let web = test_servers::Web::start(move |request| {
-        let _ = sender.send((request.body.clone(), request.header("traceparent").map(str::to_owned)));
+        let _ = sender.send((request.body.clone(), request.headers.get("traceparent").cloned()));
         (200, String::new())
     });
     let sink = format!("[[sink]]\nname = 'web'\nhttp.url = {:?}\n", web.url("/"));
@@ -215,6 +215,7 @@ fn a_trace_context_passes_through_a_republish_to_a_sink_and_a_retry_may_have_ano
         let curl = curl.key(key).with("-H", &format!("traceparent: {parent}"));
         check(&curl.post("/topics/a?qos=1", key), 200, "");
     }
-    let received = [(); 2].map(|()| eventually("the sink gets a request", || traces.try_recv().ok()));
+    let received =
+        [(); 2].map(|()| eventually("the sink gets a request", || traces.try_recv().ok()));
     assert_eq!(received, [("1".into(), Some(parent(1))), ("2".into(), None)]);
 }

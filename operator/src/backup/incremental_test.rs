@@ -358,7 +358,8 @@ fn a_terabyte_of_packs_is_verified_over_four_backups() {
         let (index, text) = PackIndex { round, files }.encode(1, 0);
         let mut catalogue = Catalogue::new(&[1], &listing);
         catalogue.add_index(&index, text.as_bytes());
-        verified.extend(catalogue.reusable_packs(256 << 30).into_iter().filter(|(_, is_due)| *is_due));
+        verified
+            .extend(catalogue.reusable_packs(256 << 30).into_iter().filter(|(_, is_due)| *is_due));
         assert!(catalogue.reusable_packs(0).iter().all(|(_, is_due)| !is_due));
         assert_eq!(verified.len() as u64, (round - 6) * 256);
     }

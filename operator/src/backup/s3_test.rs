@@ -69,7 +69,7 @@ async fn start(errors: &[Option<(u16, &'static str)>]) -> (Arc<Mutex<Amazon>>, A
 async fn every_upload_has_a_checksum_that_its_signature_covers() {
     let (amazon, store) = start(&[]).await;
     store.put("packs", "a.pack", "pack".into()).await.unwrap();
-    store.write("a.backup", once(vec![0; (5 << 20) + 1].into())).await.unwrap();
+    store.write("a.backup", once(vec![0; (5 << 20) + 1])).await.unwrap();
     assert_eq!(amazon.lock().stored, [4, 5 << 20, 1]);
 }
 
@@ -78,7 +78,7 @@ async fn each_step_of_an_upload_is_retried_after_throttling_and_transient_errors
     let create = [Some((429, "")), Some((503, "SlowDown")), Some((503, "SlowDown")), None];
     let (part, complete) = ([Some((400, "RequestTimeout")), None], [Some((200, "InternalError"))]);
     let (amazon, store) = start(&[&create[..], &part, &complete].concat()).await;
-    store.write("a.backup", once("archive".into())).await.unwrap();
+    store.write("a.backup", once("archive")).await.unwrap();
     assert_eq!(amazon.lock().stored, [7]);
 }
 

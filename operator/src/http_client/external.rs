@@ -67,7 +67,9 @@ struct Filtered {
 impl Dial for Filtered {
     fn dial<'a>(&'a self, to: &'a Endpoint) -> BoxFuture<'a, io::Result<Box<dyn Wire>>> {
         Box::pin(async move {
-            if self.may_use_proxy && let Some(tunnel) = broker_http_proxy::tunnel(&to.host, to.port).await? {
+            if self.may_use_proxy
+                && let Some(tunnel) = broker_http_proxy::tunnel(&to.host, to.port).await?
+            {
                 return Ok(Box::new(tunnel) as Box<dyn Wire>);
             }
             let (mut attempts, mut delays) = (Vec::new(), [Duration::ZERO; 2]);
@@ -117,7 +119,8 @@ mod tests {
         let server = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         let (host, port) = (String::from("localhost"), server.local_addr().unwrap().port());
         let to = Endpoint { name: host.clone(), server_name: host.clone(), host, port };
-        let filtered = Filtered { deny: |it| it.is_loopback().then_some("denied"), may_use_proxy: false };
+        let filtered =
+            Filtered { deny: |it| it.is_loopback().then_some("denied"), may_use_proxy: false };
         let denied = filtered.dial(&to).await;
         assert_eq!(denied.err().unwrap().to_string(), "denied");
     }

@@ -217,8 +217,10 @@ impl std::fmt::Display for StateDir {
 /// # Errors
 /// [`StateError::Io`].
 pub(crate) fn make_private_dir(path: &Path) -> Result<(), StateError> {
-    crate::os::create_private_dir(path).map_err(|source| {
-        StateError::Io { act: "create directory", path: path.display().to_string(), cause: source }
+    crate::os::create_private_dir(path).map_err(|source| StateError::Io {
+        act: "create directory",
+        path: path.display().to_string(),
+        cause: source,
     })
 }
 

@@ -16,17 +16,17 @@ async fn a_load_balancers_address_reaches_the_status_the_certificate_and_the_use
     let (world, running) = World::ready().await;
     let password = entry(&world, "pump-1-mqtt", "password");
     let expose = |type_: &str| {
-        let listeners = json!([{"name": "tls", "port": 8883, "service": {"type": type_, "port": 443}}]);
+        let listeners =
+            json!([{"name": "tls", "port": 8883, "service": {"type": type_, "port": 443}}]);
         world.server.put(&world.cluster_path(), |it| it["spec"]["listeners"] = listeners);
     };
     expose("LoadBalancer");
     world.until_cluster_reason("LoadBalancerReady", "AddressPending").await;
     world.until("a pending address leaves it ready", World::is_all_ready).await;
 
-    for (ingress, host, address) in [
-        ("hostname", "lb.example", "lb.example:443"),
-        ("ip", "2001:db8::7", "[2001:db8::7]:443"),
-    ] {
+    for (ingress, host, address) in
+        [("hostname", "lb.example", "lb.example:443"), ("ip", "2001:db8::7", "[2001:db8::7]:443")]
+    {
         world.server.put("/api/v1/namespaces/iot/services/fleet-tls", |service| {
             service["status"] = json!({"loadBalancer": {"ingress": [{ingress: host}]}});
         });
@@ -46,7 +46,9 @@ async fn a_load_balancers_address_reaches_the_status_the_certificate_and_the_use
 
     expose("ClusterIP");
     world.until_cluster_reason("LoadBalancerReady", "").await;
-    world.until("the address is gone", |it| entry(it, "pump-1-mqtt", "externalUri").is_none()).await;
+    world
+        .until("the address is gone", |it| entry(it, "pump-1-mqtt", "externalUri").is_none())
+        .await;
     assert_eq!(entry(&world, "pump-1-mqtt", "password"), password);
     running.stop().await;
 }

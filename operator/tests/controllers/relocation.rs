@@ -85,7 +85,9 @@ async fn volumes_move_to_another_class_one_at_a_time_and_only_after_an_edit() {
         world.brokers.lose_disk(&format!("fleet-{ordinal}"));
         let path = format!("{CLAIMS}/data-fleet-{ordinal}");
         world.server.put(&path, |claim| claim["metadata"]["finalizers"] = json!([]));
-        world.until("it is new", |it| claim(it, ordinal)["spec"]["storageClassName"] == "fast").await;
+        world
+            .until("it is new", |it| claim(it, ordinal)["spec"]["storageClassName"] == "fast")
+            .await;
         if ordinal > 0 {
             let waits = format!("data-fleet-{} is next: waiting", ordinal - 1);
             world.until(&waits, |it| it.cluster_message("Ready").starts_with(&waits)).await;

@@ -265,8 +265,10 @@ async fn the_default_image_is_next_to_the_operators_unless_brokers_already_run_f
             world.start_until_ready().await.stop().await;
         }
         let image = "registry.example:5000/iot/mqtt-operator:0.4.0".to_owned();
-        let settings = operator::kubernetes::Settings { image, ..operator::test_support::settings() };
-        let running = super::world::Running::start(world.server.client(), None, &world.brokers, settings);
+        let settings =
+            operator::kubernetes::Settings { image, ..operator::test_support::settings() };
+        let running =
+            super::world::Running::start(world.server.client(), None, &world.brokers, settings);
         world.until("everything is ready", World::is_all_ready).await;
         world.server.put(&world.cluster_path(), |it| it["spec"]["version"] = json!("0.2.0"));
         world.until("it is upgraded", |it| it.cluster()["status"]["version"] == "0.2.0").await;

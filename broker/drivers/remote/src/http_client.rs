@@ -111,7 +111,9 @@ impl Protocol for Endpoint {
         let address =
             net::host_and_port(&self.authority, if self.tls.is_some() { 443 } else { 80 })?;
         let stream = match &self.tls {
-            Some(tls) if let Some(tunnel) = broker_http_proxy::tunnel(address.0, address.1).await? => {
+            Some(tls)
+                if let Some(tunnel) = broker_http_proxy::tunnel(address.0, address.1).await? =>
+            {
                 net::tls_handshake(tunnel, address.0, client_config(tls).await?.into()).await?
             }
             tls => net::connect(address, tls.as_ref()).await?,

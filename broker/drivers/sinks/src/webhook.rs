@@ -107,7 +107,9 @@ impl Webhook {
         common: &Common,
     ) -> Vec<Outcome> {
         let runs = bisect::adjacent_ranges(calls, |a, b| {
-            self.is_batched() && (a.method, &a.path) == (b.method, &b.path) && untraced(a).eq(untraced(b))
+            self.is_batched()
+                && (a.method, &a.path) == (b.method, &b.path)
+                && untraced(a).eq(untraced(b))
         });
         let written = bisect::write(runs, |run| async move {
             let (items, calls) = (&items[run.clone()], &calls[run]);
@@ -159,7 +161,8 @@ impl Webhook {
         }
         headers.extend(common.headers.clone());
         // A request can belong to only one trace.
-        for (name, value) in first.headers.iter().filter(|it| calls.len() == 1 || !is_trace(&it.0)) {
+        for (name, value) in first.headers.iter().filter(|it| calls.len() == 1 || !is_trace(&it.0))
+        {
             let value =
                 HeaderValue::from_bytes(value).map_err(|e| Failure::from(e).context(name))?;
             headers.insert(name.parse::<HeaderName>()?, value);

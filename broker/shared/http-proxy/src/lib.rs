@@ -26,7 +26,8 @@ pub fn env_var(name: &str) -> Option<String> {
 /// # Errors
 /// The proxy is unreachable or refuses. The message never contains its password.
 pub async fn tunnel(host: &str, port: u16) -> io::Result<Option<TcpStream>> {
-    let server = if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") };
+    let server =
+        if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") };
     let is_service = !server.contains(['.', '[']) || host.split('.').nth(2) == Some("svc");
     let url = format!("https://{server}").parse().map_err(io::Error::other)?;
     let Some(proxy) = proxy_for(&url, |name| env_var(name).filter(|_| !is_service))? else {
@@ -57,7 +58,8 @@ async fn connect(proxy: &Uri, server: &str) -> io::Result<TcpStream> {
         }
         response.push(stream.read_u8().await?);
     }
-    let status = String::from_utf8_lossy(&response).split_whitespace().nth(1).map(str::parse::<u16>);
+    let status =
+        String::from_utf8_lossy(&response).split_whitespace().nth(1).map(str::parse::<u16>);
     match status {
         Some(Ok(200..300)) => Ok(stream),
         Some(Ok(status)) => Err(io::Error::other(format!("status {status} for CONNECT {server}"))),
@@ -74,7 +76,10 @@ pub fn parse_network(text: &str) -> Option<IpNet> {
 ///
 /// # Errors
 /// The variable is not a URL.
-pub fn proxy_for(server: &Uri, variable: impl Fn(&str) -> Option<String>) -> io::Result<Option<Uri>> {
+pub fn proxy_for(
+    server: &Uri,
+    variable: impl Fn(&str) -> Option<String>,
+) -> io::Result<Option<Uri>> {
     let is_plain = server.scheme_str() == Some("http");
     let names =
         if is_plain { ["HTTP_PROXY", "http_proxy"] } else { ["HTTPS_PROXY", "https_proxy"] };
@@ -147,8 +152,11 @@ mod tests {
     #[tokio::test]
     async fn a_tunnel_logs_in_and_keeps_the_servers_first_bytes() {
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let proxy = format!("http://ann:p%40ss@{}", listener.local_addr().unwrap()).parse().unwrap();
-        for (status, expected) in [(200, Ok(b'!')), (407, Err("status 407 for CONNECT a.example:443".into()))] {
+        let proxy =
+            format!("http://ann:p%40ss@{}", listener.local_addr().unwrap()).parse().unwrap();
+        for (status, expected) in
+            [(200, Ok(b'!')), (407, Err("status 407 for CONNECT a.example:443".into()))]
+        {
             let serve = async {
                 let (mut client, mut request) = (listener.accept().await.unwrap().0, Vec::new());
                 while !request.ends_with(b"\r\n\r\n") {

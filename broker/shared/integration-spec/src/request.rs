@@ -31,7 +31,8 @@ impl Request {
 
     /// Adds a [trace context](crate::trace_context()) to the headers, unless the action sets its own.
     pub fn add_trace_context(&mut self, context: &[(&str, &str)]) {
-        if let Self::Http(HttpRequest { headers, .. }) | Self::Kafka(KafkaRecord { headers, .. }) = self
+        if let Self::Http(HttpRequest { headers, .. }) | Self::Kafka(KafkaRecord { headers, .. }) =
+            self
             && !headers.iter().any(|(name, _)| crate::TRACE_HEADERS.contains(&&**name))
         {
             headers.extend(context.iter().map(|&(name, value)| (name.into(), value.into())));

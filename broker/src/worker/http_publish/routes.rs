@@ -10,11 +10,11 @@ use broker_core::codec::DecodeLimits;
 use broker_core::engine::{HttpCaller, Profile, PublishOptions, RateLimit};
 use broker_core::state::IdempotencyKey;
 use broker_core::types::{Millis, PacketId};
+use broker_integration_spec::{TRACE_HEADERS, trace_context};
 use broker_policy::realm::login_name;
 use bytes::{Buf as _, Bytes};
 use http_body_util::BodyExt as _;
 use hyper::body::{Body as _, Incoming};
-use broker_integration_spec::{TRACE_HEADERS, trace_context};
 use ring::digest::{Context, SHA256};
 use tokio::time::{Instant, timeout_at};
 
@@ -304,7 +304,9 @@ impl Call<'_> {
         }
         let own = message.user_properties.len();
         if !message.user_properties.iter().any(|(name, _)| TRACE_HEADERS.contains(&&**name)) {
-            message.user_properties.extend(self.trace.iter().map(|&(name, it)| (name.into(), it.into())));
+            message
+                .user_properties
+                .extend(self.trace.iter().map(|&(name, it)| (name.into(), it.into())));
         }
         let packet = message.encode_publish(id, &self.limits)?;
         if let Some(quotas) = &self.quotas {

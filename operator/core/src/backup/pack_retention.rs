@@ -50,7 +50,8 @@ impl PackSettings {
         let annotation = |name: &str| backup.metadata.annotations.as_ref()?.get(name);
         let default = Some(Self::default().verified_bytes);
         let bytes = annotation(VERIFY_BYTES_ANNOTATION).map_or(default, |it| measure::bytes(it));
-        let advice = format!("set the annotation {VERIFY_BYTES_ANNOTATION} to an amount such as 10Gi");
+        let advice =
+            format!("set the annotation {VERIFY_BYTES_ANNOTATION} to an amount such as 10Gi");
         Ok(Self {
             is_self_contained: annotation(SELF_CONTAINED_ANNOTATION).map(|it| it == "true"),
             verified_bytes: bytes.ok_or(Reason::JobFailed.with_message(advice))?,
@@ -247,8 +248,11 @@ impl Catalogue {
     pub fn reusable_packs(&self, verified_bytes: u64) -> Vec<(PackFile, bool)> {
         let files = || self.packs.iter().filter(|(_, is_reusable)| **is_reusable).map(|(f, _)| *f);
         let bytes: u64 = files().map(|file| u64::from(file.bytes)).sum();
-        let (rounds, (time, index)) = (bytes.div_ceil(verified_bytes.max(1)).clamp(1, 256), &self.newest);
-        let is_due = |file: PackFile| verified_bytes > 0 && u64::from(file.id[0]) % rounds == index.round % rounds;
+        let (rounds, (time, index)) =
+            (bytes.div_ceil(verified_bytes.max(1)).clamp(1, 256), &self.newest);
+        let is_due = |file: PackFile| {
+            verified_bytes > 0 && u64::from(file.id[0]) % rounds == index.round % rounds
+        };
         files().map(|file| (file, file.time > *time || is_due(file))).collect()
     }
 

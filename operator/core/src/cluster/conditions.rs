@@ -100,8 +100,16 @@ impl<'a> ConditionBuilder<'a> {
     /// All conditions, `Ready` first.
     pub(super) fn all_conditions(&self) -> Vec<Finding> {
         if self.input.cluster.is_hibernated {
-            let message = "spec.hibernated is true: the brokers are stopped, and keep their volumes";
-            let types = ["Ready", "Available", "QuorumHealthy", "MembersAligned", "PolicyInSync", "Upgrading"];
+            let message =
+                "spec.hibernated is true: the brokers are stopped, and keep their volumes";
+            let types = [
+                "Ready",
+                "Available",
+                "QuorumHealthy",
+                "MembersAligned",
+                "PolicyInSync",
+                "Upgrading",
+            ];
             let stopped = types.map(|type_| Finding::new(type_, false, HIBERNATED, message));
             return stopped.into_iter().chain([self.certificates_valid(), self.paused()]).collect();
         }

@@ -23,7 +23,8 @@ pub fn resolve(
     let tag = running.as_deref().and_then(|image| image.strip_prefix(DEFAULT_IMAGE_REPOSITORY));
     let mut cluster = cluster.clone();
     let repository = &mut cluster.spec.image.repository;
-    if *repository == DEFAULT_IMAGE_REPOSITORY && !tag.is_some_and(|it| it.starts_with([':', '@'])) {
+    if *repository == DEFAULT_IMAGE_REPOSITORY && !tag.is_some_and(|it| it.starts_with([':', '@']))
+    {
         let parent = operator_image.rfind('/').map_or("", |at| &operator_image[..=at]);
         *repository = format!("{parent}mqtt-broker");
     }

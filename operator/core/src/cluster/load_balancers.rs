@@ -34,7 +34,10 @@ impl ValidatedCluster {
     }
 
     /// The hosts at which clients outside Kubernetes reach a port.
-    pub(crate) fn external_hosts(&self, port: &Listener) -> impl Iterator<Item = &String> + use<'_> {
+    pub(crate) fn external_hosts(
+        &self,
+        port: &Listener,
+    ) -> impl Iterator<Item = &String> + use<'_> {
         let services = self.load_balancers_of(port).into_iter();
         services.filter_map(|name| self.load_balancer_hosts.get(&name)).flatten()
     }

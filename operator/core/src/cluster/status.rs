@@ -102,8 +102,8 @@ pub fn build(input: &StatusInput<'_>) -> MqttClusterStatus {
     if let Some(version) = found.common_version() {
         status.version = Some(version);
     }
-    let is_reached =
-        status.version.as_deref() == Some(&*wanted.version) && (cluster.is_hibernated || found.are_all_up_to_date());
+    let is_reached = status.version.as_deref() == Some(&*wanted.version)
+        && (cluster.is_hibernated || found.are_all_up_to_date());
     status.target_version = (!is_reached).then(|| wanted.version.clone());
     let level = found.statuses().map(|answer| answer.cluster_feature_level).max();
     status.feature_level = level.filter(|level| *level > 0).map(i64::from).or(before.feature_level);

@@ -35,7 +35,8 @@ impl Replacement {
     #[must_use]
     pub fn message(&self) -> String {
         let name = &self.claim.name;
-        self.obstacle.map_or(format!("{name} is being replaced"), |it| format!("{name} is next: {it}"))
+        self.obstacle
+            .map_or(format!("{name} is being replaced"), |it| format!("{name} is next: {it}"))
     }
 }
 
@@ -70,7 +71,10 @@ pub fn next_replacement(
         Some("spec.rollout.paused is set")
     } else if cluster.rollout.windows.closed_until(now).is_some() {
         Some("no maintenance window is open")
-    } else if !is_settled || kept.count() + 1 < cluster.replicas.into() || !brokers.iter().all(is_intact) {
+    } else if !is_settled
+        || kept.count() + 1 < cluster.replicas.into()
+        || !brokers.iter().all(is_intact)
+    {
         Some("waiting until every broker is healthy and has its volume")
     } else {
         None

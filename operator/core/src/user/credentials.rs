@@ -225,7 +225,11 @@ pub fn external_address(
     let exposed = cluster.listeners.iter().filter(|it| cluster.external_hosts(it).next().is_some());
     let listener = preferred(exposed, method)?;
     Some([
-        format!("{}://{}", listener.protocol.scheme(), cluster.external_addresses(listener).first()?),
+        format!(
+            "{}://{}",
+            listener.protocol.scheme(),
+            cluster.external_addresses(listener).first()?
+        ),
         cluster.external_hosts(listener).next()?.clone(),
         listener.service_port().to_string(),
     ])

@@ -23,7 +23,8 @@ use sha2::{Digest as _, Sha256};
 
 use super::SecretData;
 use super::credentials::{
-    CA, CERTIFICATE, CERTIFICATES_SINCE, EXTERNAL, PASSWORD, PASSWORD_HASH, URI, stored_certificates_since,
+    CA, CERTIFICATE, CERTIFICATES_SINCE, EXTERNAL, PASSWORD, PASSWORD_HASH, URI,
+    stored_certificates_since,
 };
 use super::stale_credentials::summarize_users;
 use crate::cluster::ValidatedCluster;

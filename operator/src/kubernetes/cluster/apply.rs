@@ -104,7 +104,9 @@ async fn apply_stateful_set(scope: &Scope, built: &StatefulSet) -> Result<Applie
             && live.owner_references() == built.owner_references()
     });
     match outdated {
-        Some(live) => delete_with(scope, live, DeleteParams::orphan()).await.map(|()| Applied::Written),
+        Some(live) => {
+            delete_with(scope, live, DeleteParams::orphan()).await.map(|()| Applied::Written)
+        }
         None => apply_one(scope, built, live.as_deref()).await,
     }
 }

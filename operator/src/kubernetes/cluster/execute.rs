@@ -189,7 +189,10 @@ async fn replace_volume(
     let claim = scope.caches.volume_claims.get(&ObjectRef::new(&next.claim.name).within(namespace));
     let claim = claim.filter(|it| it.metadata.uid.as_ref() == Some(&next.claim.uid))?;
     let pod = scope.caches.pods.get(&ObjectRef::new(&broker).within(namespace))?;
-    let deleted = async { delete(scope, &*claim).await?; delete(scope, &*pod).await };
+    let deleted = async {
+        delete(scope, &*claim).await?;
+        delete(scope, &*pod).await
+    };
     let outcome = deleted.await.map(|()| next.message()).map_err(|error| error.causes());
     Some((STORAGE_CLASS_CHANGING, outcome))
 }

@@ -32,7 +32,10 @@ pub(super) fn facts(scope: &Scope, cluster: &MqttCluster, cluster_id: String) ->
             volumes::claims_of(scope, &key, &cluster_id).iter().any(|claim| claim.created < made.0)
         });
     let services = scope.caches.services.state_filter(|service| {
-        service.owner_references().iter().any(|owner| Some(&owner.uid) == cluster.metadata.uid.as_ref())
+        service
+            .owner_references()
+            .iter()
+            .any(|owner| Some(&owner.uid) == cluster.metadata.uid.as_ref())
     });
     ClusterFacts {
         cluster_id,

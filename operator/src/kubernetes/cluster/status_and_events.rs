@@ -9,7 +9,9 @@ use operator_core::capacity::QUEUES_FIT;
 use operator_core::certificate_expiry::CERTIFICATES_RENEWED;
 use operator_core::cluster::disk_clock_conditions::new_faults;
 use operator_core::cluster::routes::ROUTES_ACCEPTED;
-use operator_core::cluster::status::{append_ready_message, differs_beyond_counters, kubernetes_endpoints};
+use operator_core::cluster::status::{
+    append_ready_message, differs_beyond_counters, kubernetes_endpoints,
+};
 use operator_core::cluster::storage_class::STORAGE_CLASS_CHANGING;
 use operator_core::cluster::workload_faults::POD_NOT_CREATED;
 use operator_core::cluster::{Problem, ValidatedCluster, failure_status};

@@ -147,7 +147,8 @@ impl Evaluator {
         let cause = &queued.stamp;
         let (template, feed) = match action {
             Action::Sink { template, .. } => {
-                let mut request = template.render(row, &cause.client_id).map_err(|e| e.to_string())?;
+                let mut request =
+                    template.render(row, &cause.client_id).map_err(|e| e.to_string())?;
                 request.add_trace_context(&trace_of(&queued.message));
                 let bytes = request.bytes();
                 outputs.requests.push((origin, Arc::new(request)));
