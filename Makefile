@@ -43,7 +43,7 @@ OLDER   := ad1a8324 0f1eac11
 # The parts of `make verify`.
 CHECKS := $(addprefix check-,format clippy sdk console without-drivers rustdoc tree compatibility licences charts workflows go)
 
-.PHONY: $(CHECKS) check-advisories help build build-quick run example-fleet example-pipeline example-bridge example-schemas example-extension example-stream example-migration test test-full test-console screenshot test-tools test-previous test-confined test-long sim model chaos soak fuzz e2e e2e-pki bench bench-instructions bench-micro verify fix docs crds images push images-multiarch push-multiarch arm-test chart bundle deb install-test clean
+.PHONY: $(CHECKS) check-advisories help build build-quick run kind-up kind-down example-fleet example-pipeline example-bridge example-schemas example-extension example-stream example-migration test test-full test-console screenshot test-tools test-previous test-confined test-long sim model chaos soak fuzz e2e e2e-pki bench bench-instructions bench-micro verify fix docs crds images push images-multiarch push-multiarch arm-test chart bundle deb install-test clean
 
 help: ## list the targets
 	@sed -n 's/^\([a-z0-9-]*\):.*## \(.*\)/  make \1\t\2/p' $(MAKEFILE_LIST) | expand -t 25
@@ -57,6 +57,12 @@ build-quick: ## build the unoptimised broker, operator and plugin into target/qu
 
 run: build-quick ## run a local three-broker cluster from examples/quickstart, until Ctrl-C
 	$(TARGET)/quick/mqtt-operator local up -f examples/quickstart/
+
+kind-up: ## run the operator and examples/quickstart on a local kind cluster
+	./examples/kind.sh $(VERSION) $(IMAGE_PREFIX)
+
+kind-down: ## delete that kind cluster
+	kind delete cluster --name dunlin
 
 example-fleet: build-quick ## run a local cluster with a few hundred simulated devices, until Ctrl-C
 	$(DEV_BUILD) --bin example-fleet

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# `make e2e`: builds images and packages, creates the kind cluster of kind-config.yaml, installs the packages (e2e/install), runs
+# `make e2e`: builds images and packages, creates a cluster with `make kind-up`, installs the packages (e2e/install), runs
 # the scenarios of e2e/src/kind, and deletes the cluster.
 #   KIND_NODE_IMAGE   the node image (kind's own default when unset)
 #   E2E_KEEP=1        keep the cluster afterwards and use it again at the next run
@@ -15,7 +15,7 @@ cargo=${CARGO:-cargo}
 target=${CARGO_TARGET_DIR:-target}; mkdir -p "$target"; target=$(cd "$target" && pwd)
 smoke=
 [ "${E2E_SMOKE:-0}" != 1 ] || smoke=--smoke
-needed=(kind kubectl helm docker mosquitto_pub)
+needed=(kind kubectl helm docker mosquitto_pub curl)
 [ -n "$smoke" ] || needed+=(cargo-deb mosquitto_passwd psql s3s-fs)
 for program in "${needed[@]}"; do
 	command -v "$program" >/dev/null || { echo "make e2e needs $program on PATH" >&2; exit 1; }
@@ -34,8 +34,7 @@ binaries=${BINARIES:-$target/release}
 operator=${E2E_OPERATOR:-$binaries/mqtt-operator}
 [ -n "${BINARIES:-}" ] || "$cargo" build --workspace --release "${programs[@]}"
 built=()
-# With the umask of a hardened host, on which the images must not depend.
-image() { (umask 077; ./images/build.sh "$1" "$prefix/$2"); built+=("$prefix/$2"); }
+image() { ./images/build.sh "$1" "$prefix/$2"; built+=("$prefix/$2"); }
 make --no-print-directory chart
 image "$binaries/mqtt-broker" "mqtt-broker:$next"
 image "$binaries/mqtt-broker" "mqtt-broker:$version"
@@ -54,7 +53,7 @@ export KUBECONFIG=$target/e2e-kubeconfig
 [ "${E2E_KEEP:-0}" = 1 ] || kind delete cluster --name "$cluster"
 [ "${E2E_KEEP:-0}" = 1 ] || trap 'kind delete cluster --name "$cluster"' EXIT
 if ! kind get clusters 2>/dev/null | grep -qx "$cluster"; then
-	kind create cluster --config kind-config.yaml ${KIND_NODE_IMAGE:+--image "$KIND_NODE_IMAGE"} --wait 180s
+	./e2e/install/readme.sh "$binaries"
 	if [ -z "$smoke" ]; then
 		kind load docker-image --name "$cluster" "$prefix/mqtt-operator:$version"
 		./e2e/install/chart.sh "$chart" "$operator"

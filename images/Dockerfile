@@ -14,9 +14,10 @@ WORKDIR /src
 COPY . .
 COPY --from=console /page /page
 ENV DUNLIN_CONSOLE_DIR=/page
-RUN cargo build --locked --workspace --release --bin mqtt-broker --bin mqtt-operator \
- && images/rootfs.sh target/release/mqtt-broker /rootfs/mqtt-broker \
- && images/rootfs.sh target/release/mqtt-operator /rootfs/mqtt-operator
+ARG PROFILE=release
+RUN cargo build --locked --workspace --profile $PROFILE --bin mqtt-broker --bin mqtt-operator \
+ && images/rootfs.sh target/$PROFILE/mqtt-broker /rootfs/mqtt-broker \
+ && images/rootfs.sh target/$PROFILE/mqtt-operator /rootfs/mqtt-operator
 
 FROM scratch AS mqtt-operator
 COPY --from=build /rootfs/mqtt-operator /
