@@ -259,6 +259,16 @@ impl Cluster {
         Ok(Connected { device, _tunnel: tunnel, _forward: None })
     }
 
+    /// Whether a node other than its own can connect to a port of the first broker.
+    pub(super) fn is_reachable(&self, port: u16) -> Result<bool> {
+        let pod = self.get("pod", &format!("{NAME}-0"))?;
+        let address = pod["status"]["podIP"].as_str().context("the pod has no address")?;
+        let connect =
+            format!("timeout 5 bash -c '</dev/tcp/{address}/{port}' && echo open || true");
+        Ok(run("docker", &["exec", "dunlin-control-plane", "bash", "-c", &connect])?
+            .contains("open"))
+    }
+
     /// The address of the listener's NodePort on a node that runs.
     ///
     /// # Errors

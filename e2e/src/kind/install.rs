@@ -110,6 +110,17 @@ pub(super) async fn objects(cluster: &Cluster) -> Result<()> {
     steady(cluster).await
 }
 
+/// The NetworkPolicy lets others reach the listener, but neither the peer port nor the admin API.
+pub(super) async fn network_policy(cluster: &Cluster) -> Result<()> {
+    for (port, is_allowed) in [(8883, true), (7883, false), (8443, false)] {
+        ensure!(
+            cluster.is_reachable(port)? == is_allowed,
+            "port {port} must be open: {is_allowed}"
+        );
+    }
+    Ok(())
+}
+
 /// The Warning Events of the namespace's MqttClusters, one per line with its name.
 pub(super) fn warnings(cluster: &Cluster) -> Result<String> {
     let selector = "--field-selector=type=Warning,involvedObject.kind=MqttCluster";

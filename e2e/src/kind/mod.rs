@@ -18,6 +18,7 @@ mod monitoring;
 mod plugin;
 mod policy;
 mod recovery;
+mod relocation;
 mod removal;
 mod roles;
 mod rollout_timeline;
@@ -91,6 +92,8 @@ async fn first(r: &Report, c: &Cluster, args: &KindArgs) {
     let name = "chart and manifests give a ready cluster";
     r.required(name, minutes(8), install::run(c, &args.chart)).await;
     r.smoke("objects are as promised", minutes(2), install::objects(c)).await;
+    r.smoke("the network policy blocks internal ports", minutes(1), install::network_policy(c))
+        .await;
     r.smoke("mqtt over tls from outside", minutes(3), policy::traffic(c)).await;
     r.smoke("passwords are in secrets only", minutes(2), install::secrets(c)).await;
     r.smoke("the plugin inspects and operates", minutes(3), plugin::run(c)).await;
@@ -141,6 +144,8 @@ async fn in_other_namespaces(r: &Report, args: &KindArgs) {
     }
     r.scenario("recovery from a lost quorum", minutes(8), recovery::from_one_volume(version)).await;
     r.scenario("backup and restore drill", minutes(8), backup::drill(version)).await;
+    let name = "relocation: hibernation, another storage class and another site";
+    r.scenario(name, minutes(15), relocation::keeps_everything(version)).await;
 }
 
 /// Upgrades, which are timed, a stopped node, and the removal.
