@@ -1,5 +1,6 @@
 //! Tests earlier releases' manifests, plugin and extension module against the current cluster.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
 
@@ -7,10 +8,10 @@ use anyhow::{Result, ensure};
 use e2e::backup_manifests::{cluster_manifest, manifest};
 use e2e::local::LocalUp;
 use e2e::subprocess::run;
-use serde_json::json;
+use serde_json::{Value, json};
 use test_kit::{DEADLINE, within};
 
-use crate::cluster::{quickstart, ready_in};
+use crate::cluster::{binaries, quickstart, ready_in};
 use crate::rumqttc_checks::{Users, telemetry};
 use crate::rumqttc_client::Version;
 
@@ -122,5 +123,48 @@ fn the_previous_plugin_and_extension_module_work_with_todays_cluster() -> Result
             Ok(())
         })?;
     }
+    for line in JSON_COMMANDS {
+        let [old, new] = [plugin.clone(), binaries().join("kubectl-mqtt")];
+        within(DEADLINE).until(line, || -> Result<()> {
+            let (old, new) = (interface(&old, line, &up.state)?, interface(&new, line, &up.state)?);
+            ensure!(old.is_subset(&new), "{:?} changed", Vec::from_iter(old.difference(&new)));
+            Ok(())
+        })?;
+    }
     Ok(())
+}
+
+/// Commands that succeed, give a negative answer, and fail.
+const JSON_COMMANDS: [&str; 7] = [
+    "status",
+    "why",
+    "clients",
+    "audit",
+    "can pump-17 publish fleet/pump-17/telemetry/a",
+    "can pump-17 publish elsewhere",
+    "status absent",
+];
+
+/// A command's exit code, and the path and type of each value in its JSON.
+fn interface(plugin: &Path, line: &str, state: &Path) -> Result<BTreeSet<String>> {
+    let mut command = std::process::Command::new(plugin);
+    let output =
+        command.args(line.split(' ')).args(["-o", "json", "--state"]).arg(state).output()?;
+    let mut found = BTreeSet::from([output.status.to_string()]);
+    let json = serde_json::Deserializer::from_slice(&output.stdout).into_iter::<Value>();
+    let mut pending = Vec::from_iter(json.flatten().map(|it| (String::new(), it)));
+    ensure!(pending.is_empty() == line.ends_with("absent"), "{output:?}");
+    while let Some((path, value)) = pending.pop() {
+        found.insert(format!("{path}: {:?}", std::mem::discriminant(&value)));
+        match value {
+            Value::Object(all) => {
+                pending.extend(all.into_iter().map(|(key, it)| (format!("{path}.{key}"), it)))
+            }
+            Value::Array(all) => {
+                pending.extend(all.into_iter().map(|it| (format!("{path}[]"), it)))
+            }
+            _ => {}
+        }
+    }
+    Ok(found)
 }

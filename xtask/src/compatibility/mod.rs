@@ -95,13 +95,14 @@ pub(crate) fn run(root: &Path, work: &Path) -> Result<()> {
     Ok(())
 }
 
-fn interfaces(tree: &Path) -> Result<[(&'static str, Interface); 6]> {
+fn interfaces(tree: &Path) -> Result<[(&'static str, Interface); 7]> {
     let code = sources(tree, |_| true)?;
     let exporters = sources(tree, |file| file.contains("/src/metrics"))?;
     Ok([
         ("command line", text::commands(&read(tree, "docs/reference/commands.md")?)),
         ("environment", text::variables(&code)),
         ("metrics", text::metrics(&read(tree, "docs/reference/metrics.md")?, &exporters)),
+        ("conditions", text::reasons(&read(tree, "docs/reference/runbook.md")?, &code)),
         ("broker.toml", text::keys(&read(tree, "docs/reference/broker-toml.md")?)),
         ("Makefile", text::targets(&read(tree, "Makefile")?)),
         ("dunlin.h", text::header(&read(tree, "sdk/c/dunlin.h")?)),

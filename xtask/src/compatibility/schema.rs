@@ -193,6 +193,12 @@ impl<'a> Diff<'a> {
             if !list(&pair[0]["required"]).any(|required| required == name) {
                 let fields = get(get(pair, "properties"), name);
                 self.default(&format!("{at}.{name} default"), get(fields, "default"));
+                if let [Some(old), new] = fields.map(described_default) {
+                    self.changed(
+                        &format!("{at}.{name} described default"),
+                        [&json!(old), &json!(new)],
+                    );
+                }
             }
         }
         for (at, fields) in self.members(&format!("{at}."), get(pair, "properties")) {
@@ -252,6 +258,15 @@ impl<'a> Diff<'a> {
             self.changed(&format!("{at} {key}"), get(pair, key));
         }
     }
+}
+
+/// The first word after "default:" in a description, if it is a number or a Boolean. Others may be reworded.
+fn described_default(field: &Value) -> Option<String> {
+    let description = field["description"].as_str()?.to_lowercase().replace('`', "");
+    let word = description.split_once("default:")?.1.split_whitespace().next()?;
+    let word = word.trim_end_matches(['.', ',', ';', ')']).replace(',', "");
+    (word.starts_with(|c: char| c.is_ascii_digit()) || ["true", "false"].contains(&&*word))
+        .then_some(word)
 }
 
 /// Whether a bound refuses a value that the `old` schema and its Rust integer type accepted.
@@ -346,6 +361,9 @@ mod tests {
     fn chart_values_keep_their_names_choices_and_defaults() {
         let edits = [["[a]", "[a, b]", ""], ["[a]", "[b]", "enum"], ["log", "x", "was removed"]];
         assert_edits("{properties: {log: {enum: [a]}}}", &edits, |texts| input(&yaml(texts)));
+        let described = "{properties: {tries: {description: 'Tries; default: 5.'}}}";
+        let edits = [["Tries", "Attempts", ""], ["5", "6", ".tries described default changed"]];
+        assert_edits(described, &edits, |texts| input(&yaml(texts)));
         let edits = [["info", "info, more: 1", ""], ["info", "warn", ".log.level changed"]];
         assert_edits("{log: {level: info}}", &edits, |texts| values(&yaml(texts)));
     }

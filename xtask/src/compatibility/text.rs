@@ -1,5 +1,7 @@
 //! Interfaces that are read from reference pages and source files. Pure.
 
+use std::collections::BTreeSet;
+
 use super::Interface;
 
 /// Commands, flags and arguments, from the generated page with the output of every `--help`.
@@ -74,6 +76,21 @@ pub(super) fn variables(code: &str) -> Interface {
         let names =
             code.match_indices(prefix).filter_map(|(at, _)| code[at + 1..].split('"').next());
         for name in names.filter(is_name) {
+            interface.item(name);
+        }
+    }
+    interface
+}
+
+/// The condition types and reasons that the runbook names and the code has.
+pub(super) fn reasons(page: &str, code: &str) -> Interface {
+    let mut interface = Interface::default();
+    let words = BTreeSet::from_iter(code.split(|c: char| !c.is_ascii_alphanumeric()));
+    for name in page.split('`').skip(1).step_by(2) {
+        if name.starts_with(char::is_uppercase)
+            && name.contains(char::is_lowercase)
+            && words.contains(name)
+        {
             interface.item(name);
         }
     }
@@ -213,6 +230,19 @@ mod tests {
             ["bytes", "octets", "no longer has bytes"],
         ];
         check(|text| metrics(text, text), both, &edits);
+    }
+
+    #[test]
+    fn a_documented_condition_reason_stays_in_the_code() {
+        let edits = [
+            ["waits", "is waiting", ""],
+            ["\"NoLeader\"", "\"Leaderless\"", "NoLeader was removed"],
+        ];
+        check(
+            |text| reasons(text, text.split_once('\n').unwrap().1),
+            "`NoLeader` waits\n\"NoLeader\"",
+            &edits,
+        );
     }
 
     #[test]
