@@ -199,7 +199,7 @@ fn a_refusing_session_queue_answers_429_with_and_without_a_key() {
 
 #[test]
 fn a_trace_context_passes_through_a_republish_to_a_sink_and_a_retry_may_have_another() {
-    let (sender, traces) = std::sync::mpsc::channel();
+    let (sender, traces) = std::sync::mpsc::sync_channel(8);
     let web = test_servers::Web::start(move |request| {
         let _ = sender.send((request.body.clone(), request.headers.get("traceparent").cloned()));
         (200, String::new())
@@ -212,7 +212,7 @@ fn a_trace_context_passes_through_a_republish_to_a_sink_and_a_retry_may_have_ano
     let Some((_broker, curl, _)) = single(&tables) else { return };
     let parent = |span: u8| format!("00-{:032x}-{span:016x}-01", 7);
     for (key, parent) in [("1", parent(1)), ("1", parent(2)), ("2", "invalid".into())] {
-        let curl = curl.key(key).with("-H", &format!("traceparent: {parent}"));
+        let curl = curl.key(key).with("-H", format!("traceparent: {parent}"));
         check(&curl.post("/topics/a?qos=1", key), 200, "");
     }
     let received =

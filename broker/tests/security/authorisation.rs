@@ -47,6 +47,13 @@ fn every_spelling_of_a_topic_gets_the_decision_of_the_reference_authoriser() {
 }
 
 #[test]
+fn one_generated_policy_gets_the_decisions_of_the_reference_authoriser() {
+    let mut world = World::new(7);
+    world.check_entries();
+    world.check_exits_across_an_edit();
+}
+
+#[test]
 fn a_stored_denial_with_another_brokers_placeholder_is_logged_at_startup() {
     let (acl_type, topic) = (AclType::PublishClientSend, "a/${username}".to_owned());
     let acls = vec![Acl { acl_type, topic, priority: 0, allow: false }];

@@ -134,7 +134,7 @@ pub(super) fn until_healed(brokers: &[Broker]) {
 }
 
 /// Damages each kind of file in turn, on the broker that has the role at the time.
-fn heals(role: Role, damages: &[Damage], program: &Path) {
+pub(super) fn heals(role: Role, damages: &[Damage], program: &Path) {
     let mut brokers = cluster(3, &table("plant", ROOMY));
     queue(&brokers[0]).subscribed("plant/#", 1);
     let mut pending = Vec::from_iter(damages.iter().map(|it| (PathBuf::from("segments"), *it)));

@@ -95,3 +95,8 @@ fn printed_mosquitto_lines_work_as_pasted() {
         panic!("{error:#}\n{printed}");
     }
 }
+
+#[test]
+fn invalid_manifests_leak_no_secret_to_the_log_or_a_report() -> anyhow::Result<()> {
+    tokio::runtime::Runtime::new()?.block_on(plugin::canary::invalid_manifests())
+}

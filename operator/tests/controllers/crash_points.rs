@@ -37,14 +37,14 @@ enum Recovery {
     Recreate,
 }
 
-struct Scenario {
+pub(super) struct Scenario {
     world: World,
     clock: Clock,
 }
 
 impl Scenario {
     /// A cluster with an enrolment CA, which no operator has seen yet.
-    fn new(replicas: u16) -> Self {
+    pub(super) fn new(replicas: u16) -> Self {
         let world = World::new();
         world.brokers.set_feature_level(5);
         world.apply_cluster(json!({"version": "0.1.0", "replicas": replicas, "enrolment": {},
@@ -121,7 +121,7 @@ impl Scenario {
     }
 
     /// Tries both recoveries from every crash point on the way to this phase.
-    async fn survives_every_crash(&self, phase: &str) {
+    pub(super) async fn survives_every_crash(&self, phase: &str) {
         let points = self.record(phase).await;
         assert!(!points.is_empty(), "the scenario writes nothing");
         let mut failures = Vec::new();
@@ -195,11 +195,6 @@ fn recreate(world: &World) {
         });
     }
     world.apply_cluster(spec);
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_creation_survives_a_crash_after_every_write() {
-    Scenario::new(1).survives_every_crash("Stable").await;
 }
 
 #[tokio::test(start_paused = true)]

@@ -298,3 +298,8 @@ async fn an_externally_edited_object_is_restored() {
         .await;
     running.stop().await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_creation_survives_a_crash_after_every_write() {
+    crash_points::Scenario::new(1).survives_every_crash("Stable").await;
+}

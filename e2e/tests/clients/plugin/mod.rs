@@ -1,7 +1,7 @@
 //! Tests `mqtt-operator ctl` and `kubectl-mqtt` against real brokers.
 
 mod can;
-mod canary;
+pub(crate) mod canary;
 mod clients;
 mod console;
 mod extensions;

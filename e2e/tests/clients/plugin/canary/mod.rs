@@ -51,6 +51,30 @@ fn no_failure_leaks_a_payload_or_a_secret_to_unauthorized_readers() -> Result<()
     tokio::runtime::Runtime::new()?.block_on(canary(&Ctl(state), &up, &servers))
 }
 
+/// The part of the canary that needs no servers: invalid files and objects.
+pub(crate) async fn invalid_manifests() -> Result<()> {
+    let directory = tempfile::tempdir()?;
+    let (manifests, state) = (directory.path().join("manifests"), directory.path().join("state"));
+    fs::create_dir(&manifests)?;
+    let cluster = json!({"apiVersion": "mqtt.dunlin.io/v1alpha1", "kind": "MqttCluster",
+        "metadata": {"name": "fleet"}, "spec": {"version": env!("CARGO_PKG_VERSION"), "replicas": 1}});
+    for (n, object) in failures::invalid()?.iter().chain([&cluster]).enumerate() {
+        fs::write(manifests.join(format!("{n}.yaml")), object.to_string())?;
+    }
+    for (name, bytes) in failures::files() {
+        fs::write(manifests.join(name), bytes)?;
+    }
+    let up = LocalUp::start(&binaries().join("mqtt-operator"), &manifests, &state)?;
+    let (ctl, mut leaks) = (Ctl(state), Leaks::default());
+    until_status(&up, &cluster, &["all 1 brokers are serving"]).await?;
+    ctl.says("report -f report.tgz", 0, &[])?;
+    let report = run("tar", &["-xzOf", &ctl.dir().join("report.tgz").to_string_lossy()])?;
+    leaks.search("the report", &report);
+    leaks.search("the operator's log", &up.printed());
+    ensure!(leaks.0.is_empty() && report.contains("typo-1.yaml"), "{:#?}", leaks.0);
+    Ok(())
+}
+
 async fn canary(ctl: &Ctl, up: &LocalUp, servers: &Servers) -> Result<()> {
     let link = ctl
         .soon_says("console --print --role viewer", 0, &[])
