@@ -18,11 +18,14 @@ use serde_json::Value;
 use tokio::time::Instant;
 
 use super::error::format_error;
+use super::token_issuer::complete_keys;
 
 /// How long a response is shared by all clusters.
 const FRESH: Duration = Duration::from_secs(5);
 /// The same for CRDs that are up to date, which rarely change.
 const CRDS_FRESH: Duration = Duration::from_mins(5);
+const ISSUER_FRESH: Duration = Duration::from_mins(1);
+const TOKEN_FILE: &str = "/var/run/secrets/kubernetes.io/serviceaccount/token";
 const TIMEOUT: Duration = Duration::from_secs(5);
 const KEYS_PATH: &str = "/openid/v1/jwks";
 
@@ -33,6 +36,9 @@ pub(crate) struct Discovered {
     /// `None` until the API server has responded.
     missing: Mutex<Option<MissingFields>>,
     keys: Poll,
+    published_keys: Mutex<Option<Result<Bytes, String>>>,
+    /// When the published keys were last completed, and what they were.
+    completed: tokio::sync::Mutex<Option<(Instant, Result<Bytes, String>)>>,
     /// `None` until they are first needed.
     signing_keys: Mutex<Option<Result<Bytes, String>>>,
 }
@@ -64,9 +70,23 @@ impl Discovered {
         };
         let note = |body: Result<Bytes, String>| {
             let keys = body.and_then(|it| Some(it).filter(has_keys).ok_or("it has no key".into()));
-            *self.signing_keys.lock() = Some(keys);
+            *self.published_keys.lock() = Some(keys);
         };
         self.keys.get(client, KEYS_PATH, FRESH, note).await;
+        let Some(published) = self.published_keys.lock().clone() else { return };
+        let mut completed = self.completed.lock().await;
+        if completed
+            .as_ref()
+            .is_some_and(|(at, keys)| *keys == published && at.elapsed() < ISSUER_FRESH)
+        {
+            return;
+        }
+        let token = std::fs::read_to_string(TOKEN_FILE).unwrap_or_default();
+        let complete = async { complete_keys(published.clone()?, token.trim()).await };
+        let keys = tokio::time::timeout(TIMEOUT, complete).await;
+        *self.signing_keys.lock() =
+            Some(keys.unwrap_or(Err("the token issuer does not respond".into())));
+        *completed = Some((Instant::now(), published));
     }
 
     /// The JSON Web Key Set, as the content of a Secret.
@@ -77,7 +97,7 @@ impl Discovered {
         let keys = self.signing_keys.lock().clone().unwrap_or(Err("not read yet".into()));
         keys.map(|keys| [(KEYS_ENTRY.to_owned(), keys.to_vec())].into()).map_err(|cause| {
             let message = format!(
-                "serviceAccounts: cannot read {KEYS_PATH} ({cause}): bind the ClusterRole \
+                "serviceAccounts: cannot use {KEYS_PATH} ({cause}). If access is denied, bind the ClusterRole \
                  system:service-account-issuer-discovery to the operator's ServiceAccount"
             );
             Problem::new(ProblemReason::SigningKeysUnavailable, message)

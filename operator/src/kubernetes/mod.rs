@@ -26,6 +26,7 @@ mod run;
 mod scope;
 mod secret_cache;
 mod status_writer;
+mod token_issuer;
 mod watch;
 
 pub(crate) use access_control::{NO_VERSION, user_secret};
