@@ -205,9 +205,9 @@ rules:
   - apiGroups: [""] # patch: an annotation that makes the kubelet refresh credentials at once
     resources: [pods]
     verbs: [list, watch, patch, delete]
-  - apiGroups: [""]
+  - apiGroups: [""] # delete: only after an edit of storage.className
     resources: [persistentvolumeclaims]
-    verbs: [list, watch, patch]
+    verbs: [list, watch, patch, delete]
   - apiGroups: [apps] # delete: as for ServiceAccounts
     resources: [statefulsets]
     verbs: [get, list, watch, create, patch, delete]

@@ -1,5 +1,7 @@
 //! Status notifications for systemd (`Type=notify`). IO. Spec: sd_notify(3).
 
+#[cfg(target_os = "linux")]
+use std::os::linux::net::SocketAddrExt as _;
 use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::sync::Arc;
@@ -28,7 +30,7 @@ impl Systemd {
         };
         let address = match name.as_bytes().strip_prefix(b"@") {
             #[cfg(target_os = "linux")]
-            Some(name) => std::os::linux::net::SocketAddrExt::from_abstract_name(name),
+            Some(name) => SocketAddr::from_abstract_name(name),
             _ => SocketAddr::from_pathname(&name),
         };
         let open = |address| {

@@ -1885,7 +1885,7 @@ spec:
                         - "issuer"
                       type: "object"
                     port:
-                      description: "The broker and Service port; default: 8445, or a free port in local mode."
+                      description: "The brokers' port, and the default of `service.port`; default: 8445, or a free port in local mode."
                       format: "int32"
                       maximum: 2147483647.0
                       minimum: -2147483648.0
@@ -1965,17 +1965,44 @@ spec:
                             - "PreferDualStack"
                             - "RequireDualStack"
                           type: "string"
+                        labels:
+                          additionalProperties:
+                            maxLength: 63
+                            type: "string"
+                          description: "Service labels. The operator's own labels take precedence."
+                          maxProperties: 32
+                          type: "object"
                         loadBalancerClass:
                           description: "The load balancer implementation. Kubernetes does not allow changing it later."
                           maxLength: 253
                           minLength: 1
                           type: "string"
+                        loadBalancerSourceRanges:
+                          description: "The CIDRs of the clients that the load balancer admits; default: all."
+                          items:
+                            maxLength: 64
+                            minLength: 1
+                            type: "string"
+                          maxItems: 256
+                          minItems: 1
+                          type: "array"
                         nodePort:
                           description: "The node port; default: allocated by Kubernetes."
                           format: "int32"
                           maximum: 65535.0
                           minimum: 1.0
                           type: "integer"
+                        port:
+                          description: "The port that clients connect to, such as 443; default: the brokers' port."
+                          format: "int32"
+                          maximum: 65535.0
+                          minimum: 1.0
+                          type: "integer"
+                        sharedWith:
+                          description: "A listener whose Service also gets this port, so that both use one load balancer."
+                          maxLength: 15
+                          minLength: 1
+                          type: "string"
                         type:
                           default: "ClusterIP"
                           description: "The Service's type."
@@ -1995,6 +2022,9 @@ spec:
                         -
                           message: "loadBalancerClass needs service.type LoadBalancer"
                           rule: "!has(self.loadBalancerClass) || (has(self.type) && self.type == 'LoadBalancer')"
+                        -
+                          message: "loadBalancerSourceRanges needs service.type LoadBalancer"
+                          rule: "!has(self.loadBalancerSourceRanges) || (has(self.type) && self.type == 'LoadBalancer')"
                   type: "object"
                   x-kubernetes-validations:
                     -
@@ -2263,17 +2293,44 @@ spec:
                             - "PreferDualStack"
                             - "RequireDualStack"
                           type: "string"
+                        labels:
+                          additionalProperties:
+                            maxLength: 63
+                            type: "string"
+                          description: "Service labels. The operator's own labels take precedence."
+                          maxProperties: 32
+                          type: "object"
                         loadBalancerClass:
                           description: "The load balancer implementation. Kubernetes does not allow changing it later."
                           maxLength: 253
                           minLength: 1
                           type: "string"
+                        loadBalancerSourceRanges:
+                          description: "The CIDRs of the clients that the load balancer admits; default: all."
+                          items:
+                            maxLength: 64
+                            minLength: 1
+                            type: "string"
+                          maxItems: 256
+                          minItems: 1
+                          type: "array"
                         nodePort:
                           description: "The node port; default: allocated by Kubernetes."
                           format: "int32"
                           maximum: 65535.0
                           minimum: 1.0
                           type: "integer"
+                        port:
+                          description: "The port that clients connect to, such as 443; default: the brokers' port."
+                          format: "int32"
+                          maximum: 65535.0
+                          minimum: 1.0
+                          type: "integer"
+                        sharedWith:
+                          description: "A listener whose Service also gets this port, so that both use one load balancer."
+                          maxLength: 15
+                          minLength: 1
+                          type: "string"
                         type:
                           default: "ClusterIP"
                           description: "The Service's type."
@@ -2293,6 +2350,9 @@ spec:
                         -
                           message: "loadBalancerClass needs service.type LoadBalancer"
                           rule: "!has(self.loadBalancerClass) || (has(self.type) && self.type == 'LoadBalancer')"
+                        -
+                          message: "loadBalancerSourceRanges needs service.type LoadBalancer"
+                          rule: "!has(self.loadBalancerSourceRanges) || (has(self.type) && self.type == 'LoadBalancer')"
                     tokensSecretRef:
                       description: "Enrolment tokens, one `TOKEN name=PATTERN [expires=TIME]` per line; default key: `tokens`."
                       properties:
@@ -2322,6 +2382,9 @@ spec:
                     -
                       message: "a Gateway routes TLS by server name: set gateway.hostnames"
                       rule: "!has(self.gateway) || (has(self.gateway.hostnames) && self.gateway.hostnames.size() > 0)"
+                fenced:
+                  description: "Restarts the brokers with their listeners closed to the network, as for a last backup."
+                  type: "boolean"
                 foundedFrom:
                   default: "New"
                   description: "How the cluster is bootstrapped. `New`: empty. `backup: {name: nightly, at: latest}`: from\nan MqttBackup archive. `Backup`: the brokers wait for `kubectl mqtt restore`. Existing\ncluster data is never replaced."
@@ -2360,6 +2423,9 @@ spec:
                   required:
                     - "backup"
                   x-kubernetes-preserve-unknown-fields: true
+                hibernated:
+                  description: "Stops all brokers, and keeps their volumes."
+                  type: "boolean"
                 image:
                   default:
                     pullPolicy: "IfNotPresent"
@@ -2400,7 +2466,7 @@ spec:
                       type: "array"
                     repository:
                       default: "ghcr.io/dunlin/mqtt-broker"
-                      description: "The repository, without tag and digest; the tag is the version."
+                      description: "The repository, without tag and digest; the tag is the version. The default stands for\n`mqtt-broker` next to the operator's image, unless the brokers already run from it."
                       maxLength: 255
                       minLength: 1
                       type: "string"
@@ -2528,7 +2594,7 @@ spec:
                         maxLength: 15
                         type: "string"
                       port:
-                        description: "The broker and Service port."
+                        description: "The brokers' port, and the default of `service.port`."
                         format: "int32"
                         maximum: 2147483647.0
                         minimum: -2147483648.0
@@ -2605,17 +2671,44 @@ spec:
                               - "PreferDualStack"
                               - "RequireDualStack"
                             type: "string"
+                          labels:
+                            additionalProperties:
+                              maxLength: 63
+                              type: "string"
+                            description: "Service labels. The operator's own labels take precedence."
+                            maxProperties: 32
+                            type: "object"
                           loadBalancerClass:
                             description: "The load balancer implementation. Kubernetes does not allow changing it later."
                             maxLength: 253
                             minLength: 1
                             type: "string"
+                          loadBalancerSourceRanges:
+                            description: "The CIDRs of the clients that the load balancer admits; default: all."
+                            items:
+                              maxLength: 64
+                              minLength: 1
+                              type: "string"
+                            maxItems: 256
+                            minItems: 1
+                            type: "array"
                           nodePort:
                             description: "The node port; default: allocated by Kubernetes."
                             format: "int32"
                             maximum: 65535.0
                             minimum: 1.0
                             type: "integer"
+                          port:
+                            description: "The port that clients connect to, such as 443; default: the brokers' port."
+                            format: "int32"
+                            maximum: 65535.0
+                            minimum: 1.0
+                            type: "integer"
+                          sharedWith:
+                            description: "A listener whose Service also gets this port, so that both use one load balancer."
+                            maxLength: 15
+                            minLength: 1
+                            type: "string"
                           type:
                             description: "The Service's type. Default: `ClusterIP`."
                             enum:
@@ -2634,6 +2727,9 @@ spec:
                           -
                             message: "loadBalancerClass needs service.type LoadBalancer"
                             rule: "!has(self.loadBalancerClass) || (has(self.type) && self.type == 'LoadBalancer')"
+                          -
+                            message: "loadBalancerSourceRanges needs service.type LoadBalancer"
+                            rule: "!has(self.loadBalancerSourceRanges) || (has(self.type) && self.type == 'LoadBalancer')"
                       tlsRecordBytesMax:
                         description: "Maximum plaintext bytes in an outgoing TLS record; default: 16384. Clients can negotiate\nless."
                         maximum: 16384.0
@@ -2666,7 +2762,7 @@ spec:
                         message: "a listener's name must not end with brokers, which is reserved for the headless Service"
                         rule: "!self.name.endsWith('brokers')"
                       -
-                        message: "port must be from 1024 to 65535, and neither 7883 (between brokers) nor 8443 (admin API)"
+                        message: "port must be from 1024 to 65535, and neither 7883 (between brokers) nor 8443 (admin API); service.port can be any port"
                         rule: "self.port >= 1024 && self.port <= 65535 && !(self.port in [7883, 8443])"
                       -
                         message: "forwardedHeader needs WebSocket or HTTP: use proxy.protocol"
@@ -2912,7 +3008,7 @@ spec:
                   type: "integer"
                   x-kubernetes-validations:
                     -
-                      message: "replicas must be 1, or 3 to 15: two brokers lose their quorum if either fails, so they are less available than one"
+                      message: "replicas must be 1, or 3 to 15: two brokers lose their quorum if either fails, so they are less available than one. To stop all brokers, set hibernated: true"
                       rule: "self == 1 || (self >= 3 && self <= 15)"
                 resources:
                   default: {}
@@ -3133,7 +3229,7 @@ spec:
                   description: "The brokers' volumes."
                   properties:
                     className:
-                      description: "The StorageClass; if unset, the default class."
+                      description: "The StorageClass; if unset, the default class. Changing it to another class replaces the\nvolumes one broker at a time, which needs three voters."
                       maxLength: 253
                       minLength: 1
                       type: "string"
@@ -3158,10 +3254,6 @@ spec:
                         - "Delete"
                       type: "string"
                   type: "object"
-                  x-kubernetes-validations:
-                    -
-                      message: "storage.className is fixed at creation: restore the previous value, or create another cluster"
-                      rule: "has(self.className) == has(oldSelf.className) && (!has(self.className) || self.className == oldSelf.className)"
                 "tls":
                   default:
                     authority: {}
@@ -3635,7 +3727,7 @@ spec:
                     type: "string"
                   type: "array"
                 endpoints:
-                  description: "Client endpoints."
+                  description: "Client endpoints: those inside Kubernetes, and then those of load balancers."
                   items:
                     description: "A client endpoint."
                     properties:

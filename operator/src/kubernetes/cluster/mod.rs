@@ -48,6 +48,7 @@ pub(crate) use backend::{cluster_secret, data_of};
 use effective_spec::EffectiveSpec;
 use execute::StepResult;
 pub(super) use lookup::given_secret;
+use mounts::refresh_certificates;
 use plan::Plan;
 use status_and_events::brokers_blocking_ready;
 
@@ -182,8 +183,7 @@ async fn run_steps(
     let is_rotating = rotation.is_due || !rotation.lagging_brokers.is_empty();
     let outdated = pass.outdated_brokers(&certificates, &brokers);
     let outdated = brokers_blocking_ready(object, &cluster, outdated);
-    let stale = [&*rotation.lagging_brokers, &outdated].concat();
-    mounts::refresh_certificates(scope, &cluster, stale).await;
+    refresh_certificates(scope, &cluster, [&*rotation.lagging_brokers, &outdated].concat()).await;
     scope.access_control.wake_if_changed(key, &cluster);
 
     let plan = Plan::make(scope, key, &cluster, &before, brokers, applied.is_workload_applied);

@@ -49,18 +49,11 @@ impl Plan {
         is_applied: bool,
     ) -> Option<Self> {
         let now = scope.now();
-        let desired = Desired {
-            cluster_id: cluster.cluster_id.clone(),
-            brokers: (0..cluster.replicas).map(|ordinal| cluster.names.broker(ordinal)).collect(),
-            voters: cluster.voters,
-            is_bootstrapped: before.founded,
-            awaits_backup: cluster.awaits_backup,
-        };
         let asked: Vec<_> = brokers.iter().map(|broker| broker.for_membership(now)).collect();
         let blocking_volumes = volumes::blocking_volumes(scope, key, cluster, &brokers);
         let (known, claims) =
             (volumes::volume_ownership(scope, cluster, &brokers), volumes::claims(scope, key));
-        let step = membership::next_step(&desired, &asked);
+        let step = membership::next_step(&desired_members(cluster, before), &asked);
         let mut membership = gate_bootstrap(step, cluster, &known, &claims);
         if cluster.is_hibernated {
             let (reason, message) = (membership::WaitReason::Hibernated, String::new());
@@ -188,5 +181,15 @@ impl Plan {
         set_conditions(&mut status.conditions, self.queues_fit.as_slice(), cluster.generation, now);
         self.rollout.report_rollback(&mut status, now);
         status
+    }
+}
+
+fn desired_members(cluster: &ValidatedCluster, before: &MqttClusterStatus) -> Desired {
+    Desired {
+        cluster_id: cluster.cluster_id.clone(),
+        brokers: (0..cluster.replicas).map(|ordinal| cluster.names.broker(ordinal)).collect(),
+        voters: cluster.voters,
+        is_bootstrapped: before.founded,
+        awaits_backup: cluster.awaits_backup,
     }
 }
