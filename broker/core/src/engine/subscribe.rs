@@ -443,8 +443,6 @@ impl Sessions {
 
     pub(super) fn may_unsubscribe(&self, slot: SessionSlot, filter: &str) -> bool {
         let session = self.get(slot);
-        session.is_some_and(|it| {
-            it.dormant.contains_key(filter) || it.authorizer.allows(Action::Unsubscribe, filter)
-        })
+        session.is_some_and(|it| it.authorizer.allows(Action::Unsubscribe, filter))
     }
 }
