@@ -47,7 +47,7 @@ fn listeners_stay_closed_until_the_broker_belongs_to_a_cluster() {
     assert_eq!(probe(path::HEALTHZ).0, 200);
     let (code, why) = probe(path::READYZ);
     assert_eq!(code, 503);
-    assert!(why.contains("bootstrap"), "says what to do: {why}");
+    assert!(why.contains("has not joined a cluster"), "says why: {why}");
     assert_eq!(broker.status().state, BrokerState::Uninitialised);
     let is_listening = |line: &serde_json::Value| line["message"] == "listening";
     assert!(!broker.process.lines().iter().any(is_listening));

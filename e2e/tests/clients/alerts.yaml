@@ -33,6 +33,10 @@
   series: [*three, *leader, *followers, '0,1,2 peer_links{direction="dialled"} 0x30']
   minute: 2
   fires: [MqttNoQuorum]
+- name: a hibernated cluster
+  series: ['operator cluster_condition{condition="PolicyInSync",status="False",reason="Hibernated"} 1x30']
+  minute: 20
+  quiet: [MqttNoQuorum, MqttNoLeader, MqttVoterMissing, MqttRightsNotEnforced]
 - name: only the scrape is broken
   series: ['operator cluster_condition{condition="QuorumHealthy",status="True"} 1x30']
   minute: 20

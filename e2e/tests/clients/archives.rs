@@ -86,7 +86,7 @@ pub(crate) fn ctl(up: &LocalUp, arguments: &[&str]) -> Result<String> {
 }
 
 pub(crate) fn files(dir: &Path) -> Result<Vec<String>> {
-    let entries = std::fs::read_dir(dir)?.flatten();
+    let entries = std::fs::read_dir(dir)?.flatten().filter(|entry| entry.path().is_file());
     let mut names: Vec<_> = entries.flat_map(|entry| entry.file_name().into_string()).collect();
     names.sort();
     Ok(names)

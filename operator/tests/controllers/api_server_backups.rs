@@ -230,7 +230,9 @@ async fn back_up(world: &World, claim: &Path) -> PathBuf {
     assert!(full.message.contains("enlarge the volume"), "{full}");
     let status = says(world, "MqttBackup", "nightly", "DestinationFull").await;
     assert_eq!(status["last"]["name"], archive.name);
-    assert_eq!(std::fs::read_dir(claim).expect("listed").count(), 1, "the good archive alone");
+    let files =
+        std::fs::read_dir(claim).expect("listed").flatten().filter(|it| it.path().is_file());
+    assert_eq!(files.count(), 1, "the good archive alone");
     until_tidy(world, "nightly.identities-0").await;
     claim.join(archive.name)
 }

@@ -75,6 +75,10 @@ async fn volumes_move_to_another_class_one_at_a_time_and_only_after_an_edit() {
     edit(&world, "storage", json!({"className": "slow"}));
     let running = world.start_until_ready().await;
     (0..3).for_each(|ordinal| bind(&world, ordinal, Some("adopted")));
+    // As after a restore that maps classes.
+    world.server.put(SET, |set| {
+        set["spec"]["volumeClaimTemplates"][0]["spec"]["storageClassName"] = json!("adopted")
+    });
     world.until_at_rest(&running).await;
     assert!(terminating(&world).is_empty());
 
@@ -101,13 +105,15 @@ async fn volumes_move_to_another_class_one_at_a_time_and_only_after_an_edit() {
 }
 
 #[tokio::test]
-async fn the_volume_of_the_only_voter_is_never_replaced() {
-    let world = World::quickstart();
-    edit(&world, "voters", json!(1));
-    let running = world.start_until_ready().await;
-    (0..3).for_each(|ordinal| bind(&world, ordinal, Some("slow")));
-    edit(&world, "storage", json!({"className": "fast"}));
-    world.until("it is refused", |it| it.cluster_message("Ready").contains("three voters")).await;
-    assert!(terminating(&world).is_empty());
-    running.stop().await;
+async fn a_volume_is_not_replaced_without_a_second_copy_or_by_a_smaller_one() {
+    for (voters, size, advice) in [(1, "10Gi", "three voters"), (3, "1Gi", "raise storage.size")] {
+        let world = World::quickstart();
+        edit(&world, "voters", json!(voters));
+        let running = world.start_until_ready().await;
+        (0..3).for_each(|ordinal| bind(&world, ordinal, Some("slow")));
+        edit(&world, "storage", json!({"className": "fast", "size": size}));
+        world.until(advice, |it| it.cluster_message("Ready").contains(advice)).await;
+        assert!(terminating(&world).is_empty());
+        running.stop().await;
+    }
 }

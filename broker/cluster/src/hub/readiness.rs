@@ -426,7 +426,7 @@ mod tests {
         let empty =
             ReadinessInputs { phase: RaftPhase::Uninitialised, role: RaftRole::None, ..LOST };
         let verdict = readiness.evaluate(Millis(0), empty);
-        assert!(!verdict.is_fenced && reason(&verdict).contains("bootstrap"));
+        assert!(!verdict.is_fenced && reason(&verdict).contains("has not joined"));
     }
 
     #[test]

@@ -67,6 +67,8 @@ pub fn next_replacement(
     };
     let obstacle = if cluster.voters < 3 {
         Some("replacing a volume needs three voters: raise replicas, or restore storage.className")
+    } else if claim.compare_size(cluster.storage.size_bytes).is_some_and(|it| it.is_gt()) {
+        Some("its replacement would be smaller: raise storage.size")
     } else if cluster.rollout.paused {
         Some("spec.rollout.paused is set")
     } else if cluster.rollout.windows.closed_until(now).is_some() {

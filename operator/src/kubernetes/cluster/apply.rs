@@ -54,6 +54,7 @@ pub(super) async fn apply(
     scope: &Scope,
     cluster: &ValidatedCluster,
     resources: ClusterResources,
+    replaces_volumes: bool,
 ) -> Outcome {
     // Exhaustive: an object that is built and not applied does not compile.
     let ClusterResources {
@@ -88,7 +89,9 @@ pub(super) async fn apply(
     outcome.record(apply_disruption_budget(scope, cluster, pod_disruption_budget.as_ref()).await);
     // Brokers come last: pods must not start without configuration, DNS names or network policy.
     if has_all_that_brokers_need {
-        let applied = apply_stateful_set(scope, &stateful_set).await;
+        let applied =
+            apply_stateful_set(scope, stateful_set, replaces_volumes && !cluster.is_hibernated)
+                .await;
         outcome.is_workload_applied = matches!(applied, Ok(Applied::Unchanged));
         outcome.record(applied);
     }
@@ -96,19 +99,26 @@ pub(super) async fn apply(
 }
 
 /// The claim template is immutable, so another StorageClass needs a new StatefulSet. That adopts the
-/// running pods.
-async fn apply_stateful_set(scope: &Scope, built: &StatefulSet) -> Result<Applied, Error> {
-    let live = scope.caches.stateful_sets.get(&ObjectRef::from_obj(built));
-    let outdated = live.as_deref().filter(|live| {
-        template_class(live) != template_class(built)
-            && live.owner_references() == built.owner_references()
-    });
-    match outdated {
-        Some(live) => {
-            delete_with(scope, live, DeleteParams::orphan()).await.map(|()| Applied::Written)
+/// running pods. Unless `may_recreate` is set, the template keeps its class.
+async fn apply_stateful_set(
+    scope: &Scope,
+    mut built: StatefulSet,
+    may_recreate: bool,
+) -> Result<Applied, Error> {
+    let live = scope.caches.stateful_sets.get(&ObjectRef::from_obj(&built));
+    if let Some(live) = live.as_deref().filter(|it| template_class(it) != template_class(&built)) {
+        if may_recreate && live.owner_references() == built.owner_references() {
+            return delete_with(scope, live, DeleteParams::orphan())
+                .await
+                .map(|()| Applied::Written);
         }
-        None => apply_one(scope, built, live.as_deref()).await,
+        let templates =
+            built.spec.iter_mut().flat_map(|it| &mut it.volume_claim_templates).flatten();
+        for claim in templates.flat_map(|it| &mut it.spec) {
+            claim.storage_class_name = template_class(live).cloned();
+        }
     }
+    apply_one(scope, &built, live.as_deref()).await
 }
 
 async fn apply_disruption_budget(

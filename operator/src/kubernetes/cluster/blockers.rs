@@ -23,7 +23,7 @@ pub(super) async fn find(
 ) -> Option<Finding> {
     let (brokers, mut claims) = (&plan.brokers, volumes::claims(scope, key));
     claims.retain(|it| {
-        cluster.voters < 3 || plan.replacement.as_ref().is_none_or(|next| next.claim != *it)
+        cluster.voters < 3 || plan.replacement.as_ref().is_none_or(|next| next.claim.uid != it.uid)
     });
     match volume_fault(cluster, &volumes::volume_ownership(scope, cluster, brokers), &claims) {
         None if !cluster.is_hibernated => pod_creation_fault(scope, cluster, brokers).await,

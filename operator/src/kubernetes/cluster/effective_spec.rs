@@ -5,7 +5,6 @@ use std::sync::Arc;
 
 use operator_api::latest::MqttCluster;
 use operator_core::cluster::ProblemReason;
-use operator_core::cluster::storage_class::template_class;
 use operator_core::cluster::{ClusterFacts, Problem, ValidatedCluster};
 use operator_core::cluster::{accepted_spec, default_image, validate};
 use operator_core::rollout::{History, OtherClusters};
@@ -20,6 +19,8 @@ pub(super) struct EffectiveSpec {
     pub(super) cluster: Arc<ValidatedCluster>,
     /// The spec in its stored form.
     pub(super) serialized: String,
+    /// Whether `storage.className` was ever edited.
+    pub(super) replaces_volumes: bool,
     /// Why the latest spec was rejected; empty if it is in effect.
     pub(super) problems: Vec<Problem>,
 }
@@ -35,8 +36,9 @@ pub(super) fn find(
     cluster_id: String,
 ) -> Result<EffectiveSpec, Vec<Problem>> {
     let set = lookup::stateful_set(scope, key);
-    let stored = rollout_limiter::config_map(&scope.caches, key)
-        .and_then(|stored| accepted_spec::history(cluster, &stored));
+    let kept = rollout_limiter::config_map(&scope.caches, key);
+    let stored = kept.as_ref().and_then(|kept| accepted_spec::history(cluster, kept));
+    let accepted = kept.and_then(|kept| accepted_spec::last_accepted(cluster, &kept));
     let cluster =
         &default_image::resolve(cluster, &scope.settings.image, stored.as_ref(), set.as_deref());
     let facts = lookup::facts(scope, cluster, cluster_id);
@@ -50,16 +52,15 @@ pub(super) fn find(
         let newest = newest.and_then(|validated| {
             history.check_version(cluster).map_err(|problem| vec![problem])?;
             history.accept_spec(&cluster.spec);
-            let class = cluster.spec.storage.class_name.as_ref();
-            history.replaces_volumes |= set.as_ref().is_some_and(|it| template_class(it) != class);
+            let class = &cluster.spec.storage.class_name;
+            history.replaces_volumes |=
+                accepted.as_ref().is_some_and(|it| it.spec.storage.class_name != *class);
             with_release(cluster, validated, &facts, history, others)
         });
         newest.or_else(|problems| {
-            let kept = rollout_limiter::config_map(&scope.caches, key);
             // An external CA Secret that has since been deleted is reported with the certificates.
             let facts = ClusterFacts { has_authority_secret: true, ..facts };
-            let in_effect = kept.and_then(|kept| {
-                let kept = accepted_spec::last_accepted(cluster, &kept)?;
+            let in_effect = accepted.and_then(|kept| {
                 with_release(&kept, validate(&kept, &facts).ok()?, &facts, history, others).ok()
             });
             match in_effect {
@@ -100,5 +101,10 @@ fn with_release(
     }
     let problems = withheld.into_iter().chain(validated.hold_back(history)).collect();
     let serialized = accepted_spec::serialize(cluster, history);
-    Ok(EffectiveSpec { cluster: Arc::new(validated), serialized, problems })
+    Ok(EffectiveSpec {
+        cluster: Arc::new(validated),
+        serialized,
+        replaces_volumes: history.replaces_volumes,
+        problems,
+    })
 }

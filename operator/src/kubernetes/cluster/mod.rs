@@ -313,7 +313,8 @@ async fn apply_objects(
         has_default_requests: lookup::has_default(scope, cluster, build::has_default_requests),
         derives_workers: lookup::has_default(scope, cluster, build::derives_workers),
     };
-    let mut outcome = apply::apply(scope, cluster, build::build(cluster, &facts)).await;
+    let resources = build::build(cluster, &facts);
+    let mut outcome = apply::apply(scope, cluster, resources, in_effect.replaces_volumes).await;
     match pass.copy_for_integrations(&scope.access_control.secret_copies(key)).await {
         Ok(()) => mounts::refresh_copies(scope, cluster).await,
         Err(problem) => outcome.problems.push(problem),

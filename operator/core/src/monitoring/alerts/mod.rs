@@ -101,14 +101,22 @@ pub fn cluster_rules(subject: &Subject<'_>, runbook: &str) -> Value {
     alerts.extend(rules_schemas_streams::extensions());
     alerts.extend(rules_schemas_streams::streams());
     let rules = alerts.into_iter().map(|alert| {
+        let expression = match NEED_RUNNING_BROKERS.contains(&alert.name) {
+            true => format!(r#"({}) unless on () mqtt_operator_cluster_condition{{$cluster,reason="Hibernated"}}"#, alert.expression),
+            false => alert.expression.clone(),
+        };
         let expression =
-            alert.expression.replace("$brokers", &brokers).replace("$cluster", &cluster);
+            expression.replace("$brokers", &brokers).replace("$cluster", &cluster);
         let labels = json!({"namespace": namespace, "mqtt_cluster": name});
         Alert { expression, ..alert }.rule(&about, labels, runbook)
     });
     let rules: Vec<Value> = rules.collect();
     json!({"groups": [{"name": format!("dunlin.{namespace}.{name}"), "rules": rules}]})
 }
+
+/// The alerts that a hibernated cluster would fire.
+const NEED_RUNNING_BROKERS: [&str; 3] =
+    ["MqttNoQuorum", "MqttVoterMissing", "MqttRightsNotEnforced"];
 
 /// The same for the operator that runs in `namespace`.
 #[must_use]
