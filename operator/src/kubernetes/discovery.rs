@@ -84,8 +84,14 @@ impl Discovered {
         let token = std::fs::read_to_string(TOKEN_FILE).unwrap_or_default();
         let complete = async { complete_keys(published.clone()?, token.trim()).await };
         let keys = tokio::time::timeout(TIMEOUT, complete).await;
-        *self.signing_keys.lock() =
-            Some(keys.unwrap_or(Err("the token issuer does not respond".into())));
+        let keys = keys.unwrap_or(Err("the token issuer does not respond".into()));
+        // The published keys are still valid, and so are those that completed them earlier.
+        if let (Ok(_), Err(cause)) = (&published, &keys) {
+            tracing::warn!(cause, "{KEYS_PATH} is incomplete, so ServiceAccount logins may fail");
+        }
+        if keys.is_ok() || completed.as_ref().is_none_or(|(_, before)| *before != published) {
+            *self.signing_keys.lock() = Some(keys.or(published.clone()));
+        }
         *completed = Some((Instant::now(), published));
     }
 
@@ -97,7 +103,7 @@ impl Discovered {
         let keys = self.signing_keys.lock().clone().unwrap_or(Err("not read yet".into()));
         keys.map(|keys| [(KEYS_ENTRY.to_owned(), keys.to_vec())].into()).map_err(|cause| {
             let message = format!(
-                "serviceAccounts: cannot use {KEYS_PATH} ({cause}). If access is denied, bind the ClusterRole \
+                "serviceAccounts: cannot read {KEYS_PATH} ({cause}): bind the ClusterRole \
                  system:service-account-issuer-discovery to the operator's ServiceAccount"
             );
             Problem::new(ProblemReason::SigningKeysUnavailable, message)
