@@ -86,10 +86,14 @@ pub(crate) fn ctl(up: &LocalUp, arguments: &[&str]) -> Result<String> {
 }
 
 pub(crate) fn files(dir: &Path) -> Result<Vec<String>> {
-    let entries = std::fs::read_dir(dir)?.flatten().filter(|entry| entry.path().is_file());
+    let entries = std::fs::read_dir(dir)?.flatten();
     let mut names: Vec<_> = entries.flat_map(|entry| entry.file_name().into_string()).collect();
     names.sort();
     Ok(names)
+}
+
+fn archives_in(dir: &Path) -> Result<Vec<String>> {
+    Ok(files(dir)?.into_iter().filter(|name| !name.ends_with(".packs")).collect())
 }
 
 fn cut_short(from: &Path, to: &Path) -> Result<()> {
@@ -262,7 +266,7 @@ async fn fill_volume(site: &Site, up: &LocalUp, volume: &Path) -> Result<Vec<Str
     std::fs::write(volume.join("notes.backup"), "somebody else's")?;
     ctl(up, &["backup", "--run", "nightly"])?;
     ctl(up, &["backup", "--run", "nightly"])?;
-    let mut kept = files(volume)?;
+    let mut kept = archives_in(volume)?;
     ensure!(kept.pop().as_deref() == Some("notes.backup"));
     ensure!(kept.len() == 2 && !kept[0].starts_with(first), "{kept:?}");
     Ok(kept)
@@ -367,10 +371,10 @@ fn encrypted_archives_are_restored_with_their_key_after_it_was_changed() -> Resu
         let first = says(&up, "mqk", "nightly", &["BackedUp"]).await?["last"]["name"].take();
         nightly(&new, &[&old_file])?;
         says(&up, "mqk", "nightly", &["KeyMissing", "Secret keys"]).await?;
-        ensure!(json!(files(&volume)?) == json!([first]), "a bad key writes nothing");
+        ensure!(json!(archives_in(&volume)?) == json!([first]), "a bad key writes nothing");
         nightly(&new, &[&new_file])?;
         says(&up, "mqk", "nightly", &["BackedUp", &new[54..]]).await?;
-        for name in files(&volume)? {
+        for name in archives_in(&volume)? {
             let is_age = std::fs::read(volume.join(&name))?.starts_with(b"age-encryption.org/v1");
             ensure!(is_age && name.ends_with(".backup.age"), "{name}");
         }

@@ -327,11 +327,23 @@ fn the_job_of_an_encrypted_backup_has_an_argument_that_an_older_image_refuses() 
 }
 
 #[test]
-fn a_job_and_its_pod_get_the_clusters_labels_and_annotations_below_the_operators_own() {
+fn the_amount_to_verify_comes_from_an_annotation() {
+    let verified = |amount: &str| {
+        let mut backup = backup("");
+        backup.metadata.annotations =
+            Some(yaml(&format!("mqtt.dunlin.io/verify-bytes: '{amount}'")));
+        super::pack_retention::PackSettings::of(&backup).map(|it| it.verified_bytes).ok()
+    };
+    assert_eq!(["1Gi", "0", "all"].map(verified), [Some(1 << 30), Some(0), None]);
+}
+
+#[test]
+fn a_job_gets_the_clusters_proxy_and_its_labels_and_annotations_below_the_operators_own() {
+    let pod = "{spec: {containers: [{name: broker, env: [{name: https_proxy}, {name: OTHER}]}]}}";
     let jobs = "{labels: {sidecar.istio.io/inject: 'false', app.kubernetes.io/name: other}, \
         annotations: {linkerd.io/inject: disabled}}";
     let job = build(&JobRequest {
-        cluster: &validated(&format!("{{version: 0.1.0, jobs: {jobs}}}")),
+        cluster: &validated(&format!("{{version: 0.1.0, jobs: {jobs}, podTemplate: {pod}}}")),
         owner: yaml("{apiVersion: v1, kind: MqttBackup, name: daily, uid: u}"),
         name: "daily-1".into(),
         kind: JobKind::Fetch,
@@ -339,6 +351,8 @@ fn a_job_and_its_pod_get_the_clusters_labels_and_annotations_below_the_operators
         image: "operator",
         instructions: String::new(),
     });
+    let container = job.spec.clone().unwrap().template.spec.unwrap().containers.remove(0);
+    assert!(container.env.unwrap().iter().map(|it| &it.name).eq(["DUNLIN_ORDER", "https_proxy"]));
     for metadata in [job.metadata, job.spec.unwrap().template.metadata.unwrap()] {
         let (labels, annotations) = (metadata.labels.unwrap(), metadata.annotations.unwrap());
         assert_eq!(labels["sidecar.istio.io/inject"], "false");

@@ -1,5 +1,7 @@
 //! Searches the device registry for the admin API. Pure. Scans read a copy, without a lock.
 
+use std::net::SocketAddr;
+
 use broker_admin_api::{Device, DeviceQuery, DeviceRefusal, PersonRequest, contains_term};
 
 use super::entry::{Entry, Packed};
@@ -71,7 +73,10 @@ impl ReplicatedState {
         let (mut device, date) = (Device::default(), |at| self.time().date_of(at).0);
         device.client_id = entry.client_id.to_owned();
         device.username = entry.username.map(str::to_owned);
-        device.address = entry.connection.address.map(|it| it.to_string());
+        device.address = entry
+            .connection
+            .address
+            .map(|it| SocketAddr::new(it.ip().to_canonical(), it.port()).to_string());
         device.online = entry.owner.is_some();
         device.since_ms = date(entry.since());
         device.connected_at_ms = date(entry.connection.connected_at);

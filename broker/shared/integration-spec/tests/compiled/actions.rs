@@ -154,3 +154,22 @@ fn a_sample_event_gets_its_client_and_its_payload_overrides_made_up_fields() {
     assert_eq!(trial.rows[0].text, r#"{"clientid":"c","reason":"kicked","proto_ver":5}"#);
     assert!(trial.passes() && !rule.run_sample(&given, &Context::default()).unwrap().passes());
 }
+
+#[test]
+fn a_kafka_record_gets_one_valid_trace_context() {
+    use broker_integration_spec::{KafkaRecord, Request, trace_context};
+    let parent = format!("00-{:032x}-{:016x}-01", 1, 2);
+    let (topic, key, headers, value) = Default::default();
+    let mut request =
+        Request::Kafka(KafkaRecord { topic, is_topic_fixed: true, key, headers, value });
+    for (parent, state) in [("00-1-2-01", "a=1"), (&parent, "a=2"), (&parent, "a=3")] {
+        request.add_trace_context(&trace_context(|it| {
+            Some(if it == "traceparent" { parent } else { state })
+        }));
+    }
+    let Request::Kafka(record) = request else { panic!() };
+    assert_eq!(
+        record.headers,
+        [("traceparent".into(), parent.into()), ("tracestate".into(), "a=2".into())]
+    );
+}
