@@ -50,14 +50,17 @@ mkdir -p "$target/kind"
 files=$(cd "$target/kind" && pwd)
 for file in ca.crt tls.crt tls.key; do (umask 077; secret control-room-mqtt $file >"$files/$file"); done
 password=$(secret pump-17-mqtt password)
-link=$(iot exec fleet-0 -- mqtt-broker console-link --config /etc/dunlin/broker.toml)
+link='http://localhost:30445 (to log in, install kubectl-mqtt and run: kubectl mqtt -n iot console --print)'
+if plugin=$(PATH=${binaries:+$binaries:}$PATH command -v kubectl-mqtt); then
+	link=$("$plugin" --context kind-dunlin --namespace iot console --print)
+fi
 printf -v quoted %q "$files"
 broker="-V mqttv5 -h localhost -p 30883 --cafile $quoted/ca.crt"
 cat <<X
 
 The cluster fleet runs in the namespace iot. \`make kind-down\` removes everything.
 
-Open the console (the link works once):
+Open the console (a login link works once):
   $link
 Publish as a pump, and subscribe as the control room:
   mosquitto_pub $broker -u pump-17 -P '$password' -q 1 -r -t fleet/pump-17/telemetry/rpm -m 1450

@@ -98,8 +98,8 @@ async fn redial_loop(shared: Arc<Shared>, address: SocketAddr, forget: Arc<Notif
                 shared.record_refusal("cannot establish an outbound peer link", *refusal);
             }
             Err(HandshakeError::Broken(reason)) => {
-                // Brokers start at different times, so the first failures are normal.
-                if backoff.failures == FAILURES_BEFORE_WARNING {
+                // Brokers start at different times, and local mode lists some that never do.
+                if backoff.failures == FAILURES_BEFORE_WARNING && !address.ip().is_loopback() {
                     tracing::warn!(%address, reason, "cannot connect to a peer");
                 } else {
                     tracing::debug!(%address, reason, "cannot connect to a peer");
