@@ -69,7 +69,7 @@ async fn relocate(old: &Cluster, new: &Cluster, version: &str) -> Result<()> {
         Ok(())
     })
     .await?;
-    says(new, &format!("restore -f {}", file.display()), &[])?;
+    says(new, &format!("restore --allow-foreign -f {}", file.display()), &[])?;
     new.wait_all_ready(WITHIN).await?;
     for key in ["password", "ca.crt"] {
         ensure!(
