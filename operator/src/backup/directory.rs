@@ -49,8 +49,10 @@ pub(super) async fn list_if_exists(dir: &Path) -> Result<Vec<String>, Failure> {
 
 /// Creates a directory with mode 0700, unless it exists.
 pub(super) async fn create(dir: &Path) -> Result<(), Failure> {
-    let created = fs::DirBuilder::new().recursive(true).mode(0o700).create(dir).await;
-    created.map_err(|error| io_failure("create", dir, &error))
+    let mut builder = fs::DirBuilder::new();
+    #[cfg(unix)]
+    builder.mode(0o700);
+    builder.recursive(true).create(dir).await.map_err(|error| io_failure("create", dir, &error))
 }
 
 pub(super) async fn read(path: &Path) -> Result<ByteStream, Failure> {
@@ -71,7 +73,7 @@ pub(super) async fn write(path: &Path, pieces: ByteStream) -> Result<(), Failure
     // A leftover file may have different permissions.
     let _ = fs::remove_file(&partial).await;
     let written = async {
-        let file = File::options().write(true).create_new(true).mode(0o600).open(&partial).await;
+        let file = crate::os::create_private_file(partial.as_ref()).map(File::from_std);
         write_stream(file.map_err(failed)?, path, pieces).await?;
         fs::rename(&partial, path).await.map_err(failed)
     };

@@ -25,8 +25,12 @@ pub fn count_quarantines(data_directory: &Path) -> u64 {
 /// Whether a read failed because of the file, rather than permissions or exhausted resources.
 pub(crate) fn is_unreadable(error: &io::Error) -> bool {
     use io::ErrorKind::{InvalidData, NotFound, UnexpectedEof};
-    matches!(error.kind(), InvalidData | NotFound | UnexpectedEof)
-        || matches!(Errno::from_io_error(error), Some(Errno::IO | Errno::BADMSG | Errno::UCLEAN))
+    match Errno::from_io_error(error) {
+        Some(Errno::IO | Errno::BADMSG) => true,
+        #[cfg(target_os = "linux")]
+        Some(Errno::UCLEAN) => true,
+        _ => matches!(error.kind(), InvalidData | NotFound | UnexpectedEof),
+    }
 }
 
 fn list_quarantines(root: &DiskPath) -> Vec<(u64, DiskPath)> {
