@@ -6,7 +6,8 @@ cd "$(dirname "$0")/.."
 target=${CARGO_TARGET_DIR:-target}
 binaries=$target/release
 # Docker enables connection tracking, whose table overflows with this many connections. A new network namespace has none.
-isolated=(unshare --net sh -c 'ip link set lo up && exec "$@"' -)
+# On a fast host, closed connections in TIME_WAIT would also use up the ephemeral ports.
+isolated=(unshare --net sh -c 'ip link set lo up && echo 4096 >/proc/sys/net/ipv4/tcp_max_tw_buckets && exec "$@"' -)
 "${isolated[@]}" true 2>/dev/null || isolated=()
 bench() { "${isolated[@]}" "$binaries/mqtt-bench" "$1" --binaries "$binaries" "${@:2}"; }
 

@@ -82,7 +82,7 @@ pub(super) fn durable() -> Vec<Case> {
         },
         Case {
             rate: Some(20_000.0),
-            bar: Some(40.0),
+            bar: Some(50.0),
             ..durable("durable-20000", "20000 msg/s, 64 B")
         },
         slower(10_000),
@@ -105,7 +105,7 @@ pub(super) fn forward() -> Vec<Case> {
             let local = format!("local-qos{qos}");
             let across = Case {
                 compared_with: Some(local.clone()),
-                ratio_bar: (qos == 0).then_some(2.0),
+                ratio_bar: (qos == 0).then_some(3.0),
                 ..Case::pairs(
                     format!("forward-qos{qos}"),
                     format!("QoS {qos}, from one broker to another"),

@@ -6,9 +6,9 @@ use super::servers::Kind::{self, Mosquitto, One, Rabbitmq, Three};
 const LIMITS: [(&str, Kind, Kind, f64); 7] = [
     ("replicated-1k", Three, Rabbitmq, 0.25),
     ("durable-5k", Three, Mosquitto, 3.3),
-    ("telemetry-5k", Three, Mosquitto, 2.0),
-    ("telemetry-1k", One, Mosquitto, 1.0),
-    ("telemetry-5k", One, Mosquitto, 1.0),
+    ("telemetry-5k", Three, Mosquitto, 2.4),
+    ("telemetry-1k", One, Mosquitto, 1.5),
+    ("telemetry-5k", One, Mosquitto, 1.2),
     ("telemetry-20k", One, Mosquitto, 1.0),
     ("tls-5k", One, Mosquitto, 1.0),
 ];

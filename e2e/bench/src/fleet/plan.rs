@@ -46,7 +46,14 @@ pub(super) fn measure(args: &FleetArgs, table: &mut Table) -> Result<()> {
     {
         let planned = plan["expected"][key].as_f64().context(key)?;
         let what = format!("the plan for {devices} devices, with one broker down: {name}");
-        compare(table, &what, planned / 1e6, each.into_iter().fold(0.0, f64::max) / 1e6, "MB");
+        compare(
+            table,
+            &what,
+            planned / 1e6,
+            each.into_iter().fold(0.0, f64::max) / 1e6,
+            "MB",
+            DEVIATION_MAX,
+        );
     }
     // Clients in memory make no system calls, so real sockets carry the same traffic.
     let (pairs, rate) =
@@ -59,7 +66,8 @@ pub(super) fn measure(args: &FleetArgs, table: &mut Table) -> Result<()> {
         "the plan for {rate:.0} messages per second, over {} TLS connections: CPU",
         2 * pairs
     );
-    compare(table, &what, planned, cores * 1e3, "millicores");
+    // The plan assumes a slow host, on which a message costs up to four times as much.
+    compare(table, &what, planned, cores * 1e3, "millicores", 300.0);
     Ok(())
 }
 
@@ -80,13 +88,13 @@ fn ask(args: &FleetArgs, flags: &str) -> Result<Value> {
     Ok(plan)
 }
 
-fn compare(table: &mut Table, what: &str, planned: f64, used: f64, unit: &str) {
+fn compare(table: &mut Table, what: &str, planned: f64, used: f64, unit: &str, excess_max: f64) {
     let deviation = (planned / used - 1.0) * 100.0;
     let measured = format!("{planned:.0} {unit} planned, {used:.0} used: {deviation:+.0} %");
     table.row(
         what,
         &measured,
-        &format!("within {DEVIATION_MAX} %"),
-        deviation.abs() <= DEVIATION_MAX,
+        &format!("-{DEVIATION_MAX} to +{excess_max} %"),
+        (-DEVIATION_MAX..=excess_max).contains(&deviation),
     );
 }

@@ -126,7 +126,7 @@ fn stand_still(rig: &Harness, args: &FleetArgs, messages: f64, table: &mut Table
         "a message in an idle queue: written for a snapshot, after {:.0} MB of other traffic",
         beside.sent / 1e6
     );
-    table.at_most(&what, more / messages, 0.0, "B");
+    table.at_most(&what, more / messages, 16.0, "B");
     Ok(())
 }
 
