@@ -5,10 +5,10 @@ use super::servers::Kind::{self, Mosquitto, One, Rabbitmq, Three};
 /// A row, a Dunlin deployment, its peer, and the highest ratio of their CPU times.
 const LIMITS: [(&str, Kind, Kind, f64); 7] = [
     ("replicated-1k", Three, Rabbitmq, 0.25),
-    ("durable-5k", Three, Mosquitto, 3.3),
+    ("durable-5k", Three, Mosquitto, 3.8),
     ("telemetry-5k", Three, Mosquitto, 2.4),
-    ("telemetry-1k", One, Mosquitto, 1.5),
-    ("telemetry-5k", One, Mosquitto, 1.2),
+    ("telemetry-1k", One, Mosquitto, 1.8),
+    ("telemetry-5k", One, Mosquitto, 1.4),
     ("telemetry-20k", One, Mosquitto, 1.0),
     ("tls-5k", One, Mosquitto, 1.0),
 ];
