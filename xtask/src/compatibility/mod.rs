@@ -16,7 +16,10 @@ use serde_json::Value;
 use crate::tidy::{code_of, files_of_type, is_test};
 
 /// Defaults that lost acknowledged data, and may therefore change. The changelog lists each one.
-const CORRECTED: [&str; 1] = ["broker.toml: stream.groups.tries_max no longer has the default `5`"];
+const CORRECTED: [&str; 2] = [
+    "broker.toml: stream.groups.tries_max no longer has the default `5`",
+    r#"crds/mqttstreams.yaml: .spec.groups[].triesMax described default changed from "5" to "30""#,
+];
 
 /// The items of an interface, each with the properties that its users rely on.
 #[derive(Default)]
@@ -63,7 +66,9 @@ pub(crate) fn run(root: &Path, work: &Path) -> Result<()> {
     let mut report = |subject: &str, found: Vec<String>| {
         breaks.extend(found.into_iter().map(|line| format!("{subject}: {line}")));
     };
-    for ((subject, old), (_, new)) in interfaces(&release)?.iter().zip(interfaces(root)?) {
+    let runbook = read(&release, "docs/reference/runbook.md")?;
+    let [old, new] = [&*release, root].map(|tree| interfaces(tree, &runbook));
+    for ((subject, old), (_, new)) in old?.iter().zip(new?) {
         report(subject, old.breaks(&new));
     }
     let both = |file: &str| anyhow::Ok([parse(&release, file)?, parse(root, file)?]);
@@ -95,14 +100,15 @@ pub(crate) fn run(root: &Path, work: &Path) -> Result<()> {
     Ok(())
 }
 
-fn interfaces(tree: &Path) -> Result<[(&'static str, Interface); 7]> {
+/// `runbook` is that of the release, which names the condition reasons to keep.
+fn interfaces(tree: &Path, runbook: &str) -> Result<[(&'static str, Interface); 7]> {
     let code = sources(tree, |_| true)?;
     let exporters = sources(tree, |file| file.contains("/src/metrics"))?;
     Ok([
         ("command line", text::commands(&read(tree, "docs/reference/commands.md")?)),
         ("environment", text::variables(&code)),
         ("metrics", text::metrics(&read(tree, "docs/reference/metrics.md")?, &exporters)),
-        ("conditions", text::reasons(&read(tree, "docs/reference/runbook.md")?, &code)),
+        ("conditions", text::reasons(runbook, &code)),
         ("broker.toml", text::keys(&read(tree, "docs/reference/broker-toml.md")?)),
         ("Makefile", text::targets(&read(tree, "Makefile")?)),
         ("dunlin.h", text::header(&read(tree, "sdk/c/dunlin.h")?)),
