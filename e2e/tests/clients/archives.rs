@@ -194,21 +194,23 @@ fn manifests_and_a_bucket_restore_a_lost_cluster() -> Result<()> {
         }
         site.put("backup.yaml", s3.manifests("nightly", "backups", Some(PASSWORD), true))?;
         let last = says(&up, "mqk", "nightly", &["BackedUp"]).await?["last"].take();
-        let good = s3.archives();
+        let stored = s3.archives();
+        let is_archive = |name: &String| !name.ends_with(".index");
+        let good = Vec::from_iter(s3.archives().into_iter().filter(is_archive));
         ensure!(json!(good) == json!([last["name"]]) && last["bytes"].as_u64() > Some(5 << 20));
         ensure!(pump.publish(&telemetry("retained"), "after the backup", 1, true).await?);
         drop((pump, up));
 
         let empty = site.up("empty")?;
         says(&empty, "mqk", "nightly", &["ForeignArchive", "foundedFrom"]).await?;
-        ensure!(s3.archives() == good, "an empty cluster leaves the archives alone");
+        ensure!(s3.archives() == stored, "an empty cluster leaves the archives alone");
         drop(empty);
 
         site.found("fleet", json!({"backup": {"name": "nightly", "at": "latest"}}))?;
         let up = site.up("restored")?;
         wait_until_ready(&up)?;
         is_stored(&people.at(&up)?).await?;
-        let continued = s3.archives();
+        let continued = Vec::from_iter(s3.archives().into_iter().filter(is_archive));
         ensure!(continued.len() == 1 && continued != good, "the series goes on: {continued:?}");
         Ok(())
     })
@@ -235,9 +237,10 @@ fn a_bucket_with_object_lock_takes_archives_and_hides_the_expired_ones() -> Resu
         let first = first.as_str().context("a name")?;
         ctl(&up, &["backup", "--run", "nightly"])?;
         let (listed, versions) = (minio.ask("locked", ""), minio.ask("locked?versions=", ""));
-        ensure!(listed.matches("<Key>").count() == 1 && !listed.contains(first), "{listed}");
+        // Each archive has an index.
+        ensure!(listed.matches("<Key>").count() == 2 && !listed.contains(first), "{listed}");
         ensure!(
-            versions.matches("<Version>").count() == 2 && versions.contains(first),
+            versions.matches("<Version>").count() == 4 && versions.contains(first),
             "{versions}"
         );
         drop((pump, up));
