@@ -52,7 +52,8 @@ pub struct Listener {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 2))]
     pub authentication: Option<Vec<AuthenticationMethod>>,
-    /// Whether client certificates are requested; default: optional with TLS.
+    /// Whether client certificates are requested; default: optional with TLS. In a cluster that
+    /// was created with 0.4.0 or later, a wss listener requests them only if `authentication` has x509.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub client_certificates: Option<ClientCertificates>,
     /// Maximum plaintext bytes in an outgoing TLS record; default: 16384. Clients can negotiate

@@ -165,3 +165,15 @@ fn tokens_are_checked_first_and_for_an_audience_that_names_the_cluster() {
     assert_eq!(jwt.audience.as_deref(), Some("mqtt.dunlin.io/iot/fleet"));
     assert_eq!(provider.name, broker_policy::service_account::PROVIDER);
 }
+
+#[test]
+fn only_a_new_cluster_stops_requesting_certificates_from_browsers() {
+    const WSS: &str = "{version: 0.4.0, listeners: [{name: web, port: 8084, protocol: wss}]}";
+    for is_bootstrapped in [false, true] {
+        let (mut history, mut validated) = (History::default(), validated(WSS));
+        history.adopt_new_defaults(&cluster(WSS).spec, is_bootstrapped);
+        validated.hold_back(&history);
+        let requested = json!(validated.listeners[0].client_certificates);
+        assert_eq!(requested.is_null(), is_bootstrapped, "{requested}");
+    }
+}

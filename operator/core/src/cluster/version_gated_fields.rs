@@ -3,6 +3,7 @@
 use super::{Problem, ProblemReason, ValidatedCluster, configuration};
 use crate::policy::OWNED_RECORDS_LEVEL;
 use crate::rollout::History;
+use operator_api::cluster::{ClientCertificates, Protocol};
 
 /// The advice where a cap keeps the feature level too low.
 pub(crate) const REMOVE_CAP: &str =
@@ -51,6 +52,7 @@ impl ValidatedCluster {
     ///
     /// The rest of the spec stays, so one edit can upgrade the brokers and add such a field.
     pub fn hold_back(&mut self, history: &History) -> Option<Problem> {
+        self.apply_browser_default(history);
         let enrolment = self.hold_back_enrolment(history);
         let checks = self.hold_back_revocation_checks(history);
         let certificates = self.hold_back_certificates(history);
@@ -78,6 +80,15 @@ impl ValidatedCluster {
             .or(accounts)
             .or(emqx)
             .or(quotas.filter(|_| self.has_team_quotas))
+    }
+
+    /// Chromium cancels a WebSocket whose server requests a client certificate.
+    fn apply_browser_default(&mut self, history: &History) {
+        for listener in self.listeners.iter_mut().filter(|_| history.suits_browsers) {
+            if listener.protocol == Protocol::Wss && listener.authentication.is_none() {
+                listener.client_certificates.get_or_insert(ClientCertificates::None);
+            }
+        }
     }
 
     /// Defers the first such provider with all later ones, which could accept clients that it rejects.

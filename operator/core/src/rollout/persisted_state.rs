@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use broker_admin_api::Connects;
 use jiff::Timestamp;
-use operator_api::cluster::{Image, Resources};
+use operator_api::cluster::{FoundedFrom, Image, Resources};
 use operator_api::latest::{MqttCluster, MqttClusterSpec};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
@@ -106,6 +106,9 @@ pub struct History {
     /// Whether `storage.className` was ever edited. Until then, adopted volumes keep their class.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub replaces_volumes: bool,
+    /// Whether `wss` listeners request no client certificates by default, so that browsers can connect.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) suits_browsers: bool,
 }
 
 impl History {
@@ -114,6 +117,13 @@ impl History {
         self.reverted.take_if(|reverted| {
             reverted.release != Release::of(spec) || reverted.attempt != spec.rollout.attempt
         });
+    }
+
+    /// Gives a cluster that has never had clients the defaults for new clusters.
+    pub fn adopt_new_defaults(&mut self, spec: &MqttClusterSpec, is_bootstrapped: bool) {
+        let is_new =
+            !is_bootstrapped && self.level == 0 && spec.founded_from != FoundedFrom::Backup;
+        self.suits_browsers |= is_new;
     }
 
     /// Whether the spec's release was rolled back.

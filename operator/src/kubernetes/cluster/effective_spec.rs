@@ -52,6 +52,7 @@ pub(super) fn find(
         let newest = newest.and_then(|validated| {
             history.check_version(cluster).map_err(|problem| vec![problem])?;
             history.accept_spec(&cluster.spec);
+            history.adopt_new_defaults(&cluster.spec, facts.is_bootstrapped);
             let class = &cluster.spec.storage.class_name;
             history.replaces_volumes |=
                 accepted.as_ref().is_some_and(|it| it.spec.storage.class_name != *class);

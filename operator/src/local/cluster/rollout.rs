@@ -32,6 +32,8 @@ impl ClusterTask {
     pub(super) fn accept_or_roll_back(&mut self, manifest: &MqttCluster) -> Option<MqttCluster> {
         let mut history = self.rollout_history();
         history.accept_spec(&manifest.spec);
+        history
+            .adopt_new_defaults(&manifest.spec, self.record.as_ref().is_none_or(|it| it.founded));
         self.save_history(&history);
         history.is_rolled_back().then(|| history.with_last_good_release(manifest))
     }
