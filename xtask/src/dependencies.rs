@@ -82,6 +82,8 @@ const DIRECTIONS: [(&str, &[&str]); 17] = [
 fn may_use(from: &Path, to: &Path) -> bool {
     let row = DIRECTIONS.iter().find(|(dir, _)| from.starts_with(dir));
     row.is_none_or(|(_, below)| below.iter().any(|dir| to.starts_with(dir)))
+        // The plugin decides access offline with the engine's own topic resolution.
+        || (from, to) == (Path::new("operator"), Path::new("broker/core"))
 }
 
 /// The empty package that enables all features used by the workspace's tests.

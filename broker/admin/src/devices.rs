@@ -33,7 +33,9 @@ async fn list(Call(context, _, query): Call<DeviceQuery>) -> Answer<DevicePage> 
     let after = paging::decode_cursor::<String>("after", query.after.as_deref())?;
     let search = move || {
         let (state, now) = (context.raft.state(), context.raft.now());
-        let (mut devices, rest) = state.find_devices(now, &query, after.as_deref(), limit + 1);
+        let policy = context.records.current();
+        let (mut devices, rest) =
+            state.find_devices(now, (&query, &policy), after.as_deref(), limit + 1);
         let next = paging::truncate_to_page(&mut devices, limit, |it| it.client_id.clone());
         let more = rest + u64::from(next.is_some());
         DevicePage { enabled: is_enabled(&context), devices, more, next }

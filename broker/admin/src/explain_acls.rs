@@ -4,14 +4,13 @@ use std::sync::Arc;
 
 use axum::Json;
 use broker_admin_api::AdminRole::Viewer;
+use broker_admin_api::latest::AccessRequest;
 use broker_admin_api::{
-    AccessAction, AccessDecision, AccessRequest, EffectiveRequest, EffectiveRights,
-    OutsideIdentity, Reason, path,
+    AccessDecision, EffectiveRequest, EffectiveRights, OutsideIdentity, Reason, path,
 };
-use broker_core::topic::{LEVELS_MAX, TopicFilter, TopicName};
 use broker_logins::{Identity, ProviderRequest, User};
 use broker_policy::external_user::{ExternalUser, mounted};
-use broker_policy::{Action, Because, Explanation, Policy, RecordKey};
+use broker_policy::{Because, Explanation, Policy, RecordKey};
 
 use super::AdminContext;
 use super::access_control::with_view;
@@ -41,22 +40,7 @@ pub(super) fn routes() -> Vec<Route> {
 async fn explain(
     Call(context, actor, body): Call<AccessRequest>,
 ) -> Answer<AccessDecision<Explanation>> {
-    let AccessRequest { username, client_id, action, topic, assume } = body;
-    let as_name = || TopicName::parse(&topic, LEVELS_MAX).err();
-    let as_filter = || TopicFilter::parse(&topic, LEVELS_MAX).err();
-    let (action, problem) = match action {
-        AccessAction::Publish => (Action::Publish, as_name()),
-        AccessAction::Receive => (Action::Receive, as_name()),
-        AccessAction::Subscribe => (Action::Subscribe, as_filter()),
-        AccessAction::Unsubscribe => (Action::Unsubscribe, as_filter()),
-        AccessAction::Replay => (Action::Replay, as_filter()),
-    };
-    if let Some(problem) = problem {
-        return Err(ApiError::new(
-            Reason::InvalidField,
-            format!("the topic is invalid: {problem}"),
-        ));
-    }
+    let AccessRequest { username, client_id, topic, assume, .. } = body.clone();
     let policy = context.records.current();
     let Login { username, refusal, identity } =
         simulate_login(&context, &policy, username, &client_id, assume).await?;
@@ -66,9 +50,9 @@ async fn explain(
         false => 0,
     };
     let username = username_on_listener(&context, listener, username);
-    let (client, text) = (policy.authorizer(username.as_deref(), &client_id), topic.clone());
+    let client = policy.authorizer(username.as_deref(), &client_id);
     let decided = inspect(any_worker(&context)?, move |inspector, _, _| {
-        inspector.explain_access(&client, listener, action, &text)
+        inspector.explain_access(&client, listener, &body)
     });
     let (real, explanation) =
         decided.await?.map_err(|why| ApiError::new(Reason::InvalidField, why.to_string()))?;
@@ -102,7 +86,8 @@ async fn effective(Call(context, _, body): Call<EffectiveRequest>) -> Answer<Eff
     let Login { username, refusal, identity } =
         simulate_login(&context, &context.records.current(), username, &client_id, None).await?;
     let permissions =
-        with_view(&context, move |view| Ok(view.effective(username.as_deref()))).await?;
+        with_view(&context, move |view| Ok(view.effective(username.as_deref(), &client_id)))
+            .await?;
     Ok(Json(EffectiveRights { refusal, identity, ..permissions }))
 }
 

@@ -40,6 +40,7 @@ mod overview;
 mod paging;
 mod peer_query;
 mod personal_data;
+mod policy_preview;
 mod policy_sync;
 mod quorum_recovery;
 mod record_edits;

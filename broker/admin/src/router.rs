@@ -68,6 +68,7 @@ pub(super) fn route_table() -> impl Iterator<Item = Route> {
         super::orphans::routes(),
         super::overview::routes(),
         super::personal_data::routes(),
+        super::policy_preview::routes(),
         super::policy_sync::routes(),
         super::revocation::routes(),
         super::access_control::routes(),

@@ -117,6 +117,7 @@ fn pump(rules: usize) -> Authorizer {
         topic,
         priority: 0,
         allow: true,
+        conditions: None,
     };
     let mut role = Role::new("pumps");
     role.acls = (0..rules).map(|n| acl(format!("plant-{n}/+/state"))).collect();

@@ -1,5 +1,8 @@
-//! Measures how long one ACL edit blocks an engine with many sessions. Run `cargo bench --workspace
-//! --bench policy`, with the session count after `--` (default 20,000).
+//! Measures how long one ACL edit blocks an engine with many sessions, and how long its preview takes.
+//! Run `cargo bench --workspace --bench policy`, with the session count after `--` (default 20,000).
+//!
+//! With `-- conditions RULES MESSAGES`, one client with that many conditional rules publishes that many
+//! messages. Count its instructions with Valgrind.
 
 #![expect(clippy::unwrap_used, reason = "a benchmark may panic if its setup fails")]
 #![expect(
@@ -13,15 +16,20 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use broker_core::codec::packet::{
-    Connect, ConnectProperties, Subscribe, SubscribeFilter, SubscribeFilters, SubscriptionOptions,
+    Connect, ConnectProperties, Publish, PublishProperties, Subscribe, SubscribeFilter,
+    SubscribeFilters, SubscriptionOptions,
 };
 use broker_core::codec::{Packet, UserProperties, encode};
 use broker_core::engine::{
     AuthMethod, AuthOutcome, ClaimOutcome, ConnectionOrigin, Effect, Engine, EngineConfig,
 };
+use broker_core::policy_preview::PolicyPreview;
 use broker_core::retained::{RetainedMessage, RetainedSearch, RetainedSource};
-use broker_core::types::{Claim, Millis, PacketId, ProtocolVersion};
-use broker_policy::{Acl, AclType, Client, Policy, Record, Role, RoleAssignment};
+use broker_core::types::{Claim, ConnectionId, Millis, PacketId, ProtocolVersion, QoS};
+use broker_policy::client_selector::ClientSelector;
+use broker_policy::preview::PreviewRequest;
+use broker_policy::record::{Conditions, Share, flags_matching};
+use broker_policy::{Acl, AclType, Client, Group, Policy, Record, Role, RoleAssignment};
 
 const NOW: Millis = Millis(1_000);
 /// Number of timed edits. The maximum of each phase is reported.
@@ -43,7 +51,12 @@ impl RetainedSource for NothingRetained {
 }
 
 fn main() {
-    let count = std::env::args().find_map(|argument| argument.parse().ok()).unwrap_or(20_000);
+    let numbers = Vec::from_iter(std::env::args().filter_map(|it| it.parse().ok()));
+    if let ([rules, messages], true) = (&numbers[..], std::env::args().any(|it| it == "conditions"))
+    {
+        return publish_with_conditions(*rules, *messages);
+    }
+    let count = numbers.first().copied().unwrap_or(20_000);
     let policy = policy(count);
     let mut engine =
         Engine::new(EngineConfig::default(), policy.clone(), Arc::new(NothingRetained));
@@ -51,6 +64,7 @@ fn main() {
         connect(&mut engine, number);
     }
     assert_eq!(engine.counters().subscriptions, 2 * count as u64);
+    preview(&engine, &policy);
     let [mut permissions, mut portion, mut all] = [Duration::ZERO; 3];
     let mut policy = policy;
     for edit in 0..EDITS {
@@ -75,10 +89,80 @@ fn main() {
     );
 }
 
+/// Previews an edit that makes a subscription of every session dormant.
+fn preview(engine: &Engine, current: &Policy) {
+    let (began, mut longest) = (Instant::now(), Duration::ZERO);
+    let mut edited = current.role("device").unwrap().clone();
+    edited.acls.retain(|acl| acl.topic != "fleet/%u/#");
+    let request =
+        PreviewRequest { upserts: vec![Record::Role(edited)], ..PreviewRequest::default() };
+    let mut preview = PolicyPreview::new(current.clone(), request.apply_to(current).unwrap());
+    let mut next = Some(0);
+    while let Some(from) = next {
+        let (batch, mut copies) = (Instant::now(), Vec::new());
+        next = engine.inspect().copy_sessions(from, &mut copies);
+        longest = longest.max(batch.elapsed());
+        preview.add_sessions(&copies);
+    }
+    preview.add_users();
+    let found = preview.finish();
+    assert_eq!(
+        (found.dormant.count, found.permissions[0].users.count),
+        (found.sessions, found.sessions)
+    );
+    println!(
+        "{} sessions, preview: {:.1?}, longest batch on the worker {longest:.1?}",
+        found.sessions,
+        began.elapsed()
+    );
+}
+
+/// Half of the rules are the client's own, and the others each select another client ID.
+fn publish_with_conditions(rules: usize, messages: usize) {
+    let acl = |number: usize| Acl {
+        acl_type: AclType::PublishClientSend,
+        topic: format!("plant/{number}/#"),
+        priority: 0,
+        allow: true,
+        conditions: Conditions::new(flags_matching([0, 1], Some(false)), Share::Any),
+    };
+    let selected = |id: String, acls: Vec<Acl>| {
+        let name = ClientSelector { client_id: Some(id.clone()), ..ClientSelector::default() }
+            .group_name();
+        let group = Group { name, roles: vec![RoleAssignment::new(&id)], ..Group::default() };
+        [Record::Group(group), Record::Role(Role { acls, ..Role::new(id) })]
+    };
+    let others = (1..=rules / 2).flat_map(|it| selected(format!("pump-{it}"), vec![acl(it)]));
+    let user = Record::Client(Client { username: "pump-0".into(), ..Client::default() });
+    let records =
+        others.chain(selected("pump-0".into(), (0..rules / 2).map(acl).collect())).chain([user]);
+    let policy = Arc::new(Policy::from_records(records).unwrap());
+    let mut engine = Engine::new(EngineConfig::default(), policy, Arc::new(NothingRetained));
+    let (connection, mut bytes) = (connect(&mut engine, 0), Vec::new());
+    let (qos, properties, payload) = (QoS::AtMostOnce, PublishProperties::default(), &[0; 64]);
+    let publish = Publish {
+        dup: false,
+        qos,
+        retain: false,
+        topic: "plant/3/rpm",
+        packet_id: None,
+        properties,
+        payload,
+    };
+    encode(&Packet::Publish(publish), ProtocolVersion::V5, &mut bytes).unwrap();
+    (0..messages).for_each(|_| _ = engine.receive(NOW, connection, &bytes));
+    assert_eq!(engine.counters().dropped.publish_denied, 0);
+}
+
 /// The role of all devices, with one rule that each edit changes.
 fn role(edit: u32) -> Record {
-    let acl =
-        |acl_type, topic: &str| Acl { acl_type, topic: topic.into(), priority: 0, allow: true };
+    let acl = |acl_type, topic: &str| Acl {
+        acl_type,
+        topic: topic.into(),
+        priority: 0,
+        allow: true,
+        conditions: None,
+    };
     let mut role = Role::new("device");
     role.acls = vec![
         acl(AclType::SubscribePattern, "fleet/%u/#"),
@@ -98,7 +182,7 @@ fn policy(count: usize) -> Arc<Policy> {
 }
 
 /// Connects a client that subscribes to its own topics and to the common ones.
-fn connect(engine: &mut Engine, number: usize) {
+fn connect(engine: &mut Engine, number: usize) -> ConnectionId {
     let origin = ConnectionOrigin::default();
     let connection = engine.on_connection_opened(NOW, origin);
     let name = format!("pump-{number}");
@@ -140,6 +224,7 @@ fn connect(engine: &mut Engine, number: usize) {
             }
         }
     }
+    connection
 }
 
 fn answer(engine: &mut Engine, effect: Effect) {

@@ -23,6 +23,7 @@ pub mod message_store;
 mod paged_slab;
 pub mod personal_data;
 pub mod poison_message;
+pub mod policy_preview;
 mod recent_map;
 pub mod retained;
 pub mod router;

@@ -1,20 +1,13 @@
 //! Loads the configuration file and derives each component's settings.
 
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 
-use broker_config::{Config, Discovery as ConfiguredDiscovery, Durability, EntryError, ParseError};
+use broker_config::{Config, Discovery as ConfiguredDiscovery, EntryError, ParseError};
 use broker_core::cluster_state::{FEATURE_LEVEL_MAX, RetainedLimits};
-use broker_core::codec::packet::{RetainHandling, SubscriptionOptions};
-use broker_core::engine::{
-    AcknowledgeWhen, AutoSubscription, DelayedLimits, DurabilityRule, EngineConfig, ListenerRates,
-    UNCOMMITTED_BYTES_MAX,
-};
-use broker_core::state::{DelayLimits, SessionLimits};
-use broker_core::topic::{Rewrite, RewriteAction};
-use broker_core::types::QoS;
+use broker_core::engine::EngineConfig;
+use broker_core::state::SessionLimits;
 use broker_mosquitto::{ConfError, ConfErrors};
-use broker_policy::{Digest, Quotas};
+use broker_policy::Digest;
 
 use super::mosquitto_conf::{TempDataDir, translate_mosquitto};
 use super::privileges;
@@ -159,46 +152,9 @@ pub fn load_mosquitto(args: &MosquittoArgs) -> Result<LoadedConfig, LoadError> {
     })
 }
 
-/// Engine settings from a configuration [`apply_memory_budget`] its budget. The node ID is not known yet.
+/// Engine settings from a configuration with its [memory budget](apply_memory_budget) applied.
 pub(super) fn engine_config(config: &Config) -> EngineConfig {
-    let share = |total: u64| total.div_ceil(u64::from(worker_count(config)));
-    EngineConfig {
-        mqtt: config.mqtt.clone(),
-        sessions: config.sessions,
-        retained: config.retained,
-        redirect: config.redirect.clone(),
-        uncommitted_bytes_max: share(UNCOMMITTED_BYTES_MAX).max(UNCOMMITTED_BYTES_MAX / 4),
-        clients_max: config.limits.clients_max,
-        listener_rates: listener_rates(config),
-        listeners: empty_if_all_default(
-            config.listeners.iter().map(|it| it.mqtt.clone()).collect(),
-        ),
-        durability_rules: config.durability_rules.iter().map(durability_rule).collect(),
-        rewrites: config.rewrites.iter().map(rewrite).collect(),
-        auto_subscriptions: config.auto_subscriptions.iter().map(auto_subscription).collect(),
-        delayed: delayed_limits(config),
-        devices: config.devices,
-        ..EngineConfig::default()
-    }
-}
-
-/// Per-listener values; empty if all are the default, so the engine skips the lookup.
-fn empty_if_all_default<T: Default + PartialEq>(all: Vec<T>) -> Arc<[T]> {
-    if all.iter().all(|one| *one == T::default()) { Arc::default() } else { all.into() }
-}
-
-/// Publish rate limits per listener.
-fn listener_rates(config: &Config) -> Arc<[ListenerRates]> {
-    let quotas = |publishes: u32, bytes: u64| Quotas {
-        connections: None,
-        publishes_per_second: (publishes > 0).then_some(publishes),
-        bytes_per_second: (bytes > 0).then_some(bytes),
-    };
-    let rates = config.listeners.iter().map(|it| it.limits).map(|limits| ListenerRates {
-        client: quotas(limits.client_publishes_per_second, limits.client_bytes_per_second),
-        all: quotas(limits.publishes_per_second, limits.bytes_per_second),
-    });
-    empty_if_all_default(rates.collect())
+    EngineConfig::of(config, worker_count(config))
 }
 
 /// Derives unset limits from the memory budget, in bytes (`None` if unknown).
@@ -212,55 +168,6 @@ pub(super) fn apply_memory_budget(mut config: Config, budget: Option<u64>) -> Co
         config.devices.enabled.get_or_insert(false);
     }
     Config { sessions, retained, devices: config.devices.with_budget(budget), ..config }
-}
-
-fn durability_rule(configured: &broker_config::DurabilityRule) -> DurabilityRule {
-    let when = match configured.durability {
-        Durability::Quorum | Durability::Local => AcknowledgeWhen::Committed,
-        Durability::Memory => AcknowledgeWhen::Proposed,
-    };
-    DurabilityRule { filter: configured.filter.as_str().into(), when }
-}
-
-fn rewrite(configured: &broker_config::Rewrite) -> Rewrite {
-    let action = match configured.action {
-        broker_config::RewriteAction::Publish => RewriteAction::Publish,
-        broker_config::RewriteAction::Subscribe => RewriteAction::Subscribe,
-        broker_config::RewriteAction::All => RewriteAction::All,
-    };
-    Rewrite::new(action, &configured.source, &configured.destination)
-}
-
-fn auto_subscription(configured: &broker_config::AutoSubscription) -> AutoSubscription {
-    let options = SubscriptionOptions {
-        qos: QoS::from_u8(configured.qos).unwrap_or(QoS::ExactlyOnce),
-        no_local: configured.no_local,
-        retain_as_published: configured.retain_as_published,
-        retain_handling: match configured.send_retained {
-            true => RetainHandling::SendAtSubscribe,
-            false => RetainHandling::DoNotSend,
-        },
-    };
-    AutoSubscription { filter: configured.filter.as_str().into(), options }
-}
-
-/// Delayed message limits: each worker's share, and the total for the replicated state.
-fn delayed_limits(config: &Config) -> DelayedLimits {
-    let limits = config.delayed;
-    if limits.messages_max == 0 {
-        return DelayedLimits::NONE;
-    }
-    let size = |total: u64| usize::try_from(total).unwrap_or(usize::MAX);
-    DelayedLimits {
-        messages_max: size(limits.messages_max.into()),
-        // Any message that can be published must fit.
-        bytes_max: size(limits.bytes_max).max(config.mqtt.packet_bytes_max as usize),
-        seconds_max: limits.seconds_max,
-        replicated: DelayLimits {
-            messages_max: limits.messages_max.into(),
-            bytes_max: limits.bytes_max,
-        },
-    }
 }
 
 /// Sets up peer discovery, excluding this broker's `name`. Call it on the peer links' runtime,
@@ -336,6 +243,9 @@ pub(super) fn worker_count(config: &Config) -> u8 {
 
 #[cfg(test)]
 mod tests {
+    use broker_core::engine::ListenerRates;
+    use broker_policy::Quotas;
+
     use super::*;
 
     const LISTENER: &str = "protocol = 'mqtt'\nacknowledge_plaintext = true\n";
@@ -351,11 +261,12 @@ mod tests {
 
     #[test]
     fn every_worker_gets_a_listeners_whole_rate_limit() {
-        let rates = listener_rates(&config(
+        let rates = engine_config(&config(
             "",
             "client_publishes_per_second = 10\nclient_bytes_per_second = 1000\n\
              publishes_per_second = 100\nbytes_per_second = 4001",
-        ));
+        ))
+        .listener_rates;
         assert_eq!(rates[0], ListenerRates::default());
         let expected = |publishes, bytes| Quotas {
             connections: None,
@@ -364,7 +275,10 @@ mod tests {
         };
         assert_eq!(rates[1].client, expected(10, 1000));
         assert_eq!(rates[1].all, expected(100, 4001));
-        assert!(listener_rates(&config("", "")).is_empty(), "nothing is limited: it costs nothing");
+        assert!(
+            engine_config(&config("", "")).listener_rates.is_empty(),
+            "nothing is limited: it costs nothing"
+        );
     }
 
     #[test]

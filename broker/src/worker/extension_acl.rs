@@ -69,10 +69,11 @@ impl Worker {
                         Some(answer) => answers.push(answer),
                         // Treating the failure as a denial would lose a message.
                         None => {
-                            worker
-                                .engine
-                                .borrow_mut()
-                                .disconnect_on_hook_failure(worker.now(), connection);
+                            worker.engine.borrow_mut().disconnect_for(
+                                worker.now(),
+                                connection,
+                                broker_core::engine::DriverCause::HookFailure,
+                            );
                             worker.flush.set();
                             break 'serving;
                         }

@@ -227,14 +227,18 @@ impl Worker {
                 return Some(Err((ReasonCode::NotAuthorized, LoginEnd::Changed.text().into())));
             }
             self.extension_logins.update_expiry(id, &event);
-            return Some(Ok(ExchangeOutcome::Proved { username: Arc::clone(username), data }));
+            return Some(Ok(ExchangeOutcome::Proved {
+                is_previous: false,
+                username: Arc::clone(username),
+                data,
+            }));
         }
         let username = Arc::clone(&admitted.username);
         if !self.is_within_quota(&socket, &username, client_id) {
             return Some(Err((ReasonCode::QuotaExceeded, QUOTA_USED.into())));
         }
         self.supervise_extension_login(&socket, client_id, admitted, &event);
-        Some(Ok(ExchangeOutcome::Proved { username, data }))
+        Some(Ok(ExchangeOutcome::Proved { is_previous: false, username, data }))
     }
 
     /// The user that the extensions authenticated; `None` if none recognises the client.

@@ -67,7 +67,12 @@ impl Worker {
         let topic = will.topic.clone();
         let is_allowed = match (&topics.grants, &topics.checks) {
             _ if !client.is_deferred(Action::Publish, &topic) => Some(false),
-            (Some(grants), _) => Some(grants.allow(&client, Action::Publish, &topic)),
+            (Some(grants), _) => Some(grants.allow(
+                &client,
+                Action::Publish,
+                &topic,
+                broker_policy::record::flags(will.qos, will.retain),
+            )),
             (None, Some(checks)) => {
                 let answer = checks.authorize(Action::Publish, will).await;
                 let answer = answer.map_err(|_| RefusalReason::SourceUnavailable)?;

@@ -5,11 +5,10 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use broker_core::codec::ReasonCode;
-use broker_core::engine::{AuthMethod, AuthOutcome, AuthRequest, CommitLevel, Effect, Profile};
+use broker_core::engine::{AuthOutcome, AuthRequest, CommitLevel, Effect, Profile};
 use broker_core::types::{ClientId, ConnectionId, ProposalId};
 use broker_policy::realm::{login_name, without_attributes};
-use broker_policy::{PasswordHash, RefusalReason, VerificationCost, scram};
-use zeroize::Zeroizing;
+use broker_policy::{RefusalReason, scram};
 
 use super::authentication::{
     Decision, check_login, ignore_username, needs_password_providers, reason_code, redact_token,
@@ -286,49 +285,6 @@ impl Worker {
         }
     }
 
-    fn check_password(
-        self: &Rc<Self>,
-        connection: ConnectionId,
-        mut request: AuthRequest,
-        username: Arc<str>,
-        hash: PasswordHash,
-    ) {
-        let password = Zeroizing::new(request.password.take().unwrap_or_default().into_vec());
-        let counters = &self.handle.counters;
-        let accepted =
-            AuthOutcome::Accepted { username: Some(username), proof: AuthMethod::Password };
-        if hash.cost() == VerificationCost::Inline {
-            counters.password_verified();
-            return if hash.verify(&password) {
-                self.accept_connect(connection, &request, accepted);
-            } else {
-                self.reject_connect(connection, &request, RefusalReason::WrongPassword);
-            };
-        }
-        if self.shared.passwords.is_cached_match(&hash, &password) {
-            counters.password_cache_hit();
-            return self.accept_connect(connection, &request, accepted);
-        }
-        let Ok(verified) = self.shared.passwords.verify(hash, password) else {
-            counters.authentication_shed();
-            let reason = "the broker is busy verifying other passwords";
-            let username = request.username.as_deref().map(|name| self.redact_username(name));
-            self.record_rejection(connection, None, username, reason.into());
-            let reason_code = ReasonCode::ServerBusy;
-            return self.submit_auth_outcome(connection, AuthOutcome::Refused { reason_code });
-        };
-        counters.password_verified();
-        let worker = Rc::clone(self);
-        self.spawn("password", async move {
-            // No result means that verification failed or the process is stopping.
-            if verified.await.unwrap_or(false) {
-                worker.accept_connect(connection, &request, accepted);
-            } else {
-                worker.reject_connect(connection, &request, RefusalReason::WrongPassword);
-            }
-        });
-    }
-
     pub(super) fn reject_connect(
         &self,
         connection: ConnectionId,
@@ -406,7 +362,7 @@ impl Worker {
         socket.permit.count_user(&without_attributes(username), client_id, quota)
     }
 
-    fn submit_auth_outcome(&self, connection: ConnectionId, outcome: AuthOutcome) {
+    pub(super) fn submit_auth_outcome(&self, connection: ConnectionId, outcome: AuthOutcome) {
         self.engine.borrow_mut().on_authenticated(self.now(), connection, outcome);
         self.flush.set();
     }

@@ -24,6 +24,7 @@ mod linger;
 mod mosquitto_api_login;
 mod outbox;
 mod pacing;
+mod password_check;
 mod policy_update;
 mod poller;
 mod rejections;

@@ -144,7 +144,9 @@ async fn external_user_may_read(
                 && client.allows(Action::Receive, topic)
         }
         _ if !client.is_deferred(Action::Receive, topic) => client.allows(Action::Receive, topic),
-        (Permissions::Listed(grants), _) => grants.allow(&client, Action::Receive, topic),
+        (Permissions::Listed(grants), _) => {
+            grants.allow(&client, Action::Receive, topic, broker_policy::record::ANY_FLAGS)
+        }
         (_, Some(checks)) => checks
             .authorize(Action::Receive, topic.into())
             .await

@@ -138,8 +138,9 @@ impl Worker {
         let PolicyEnforcement { policy, covered, logins, .. } = &self.enforcing;
         // Every policy admits external users, so their roles tell.
         let is_known = |covered: &Arc<Policy>| {
-            let has_same_roles =
-                |(newest, name): (&Arc<Policy>, _)| newest.roles_of(name) == covered.roles_of(name);
+            let has_same_roles = |(newest, name): (&Arc<Policy>, _)| {
+                newest.roles_of(name, client_id) == covered.roles_of(name, client_id)
+            };
             covered.admits(username, client_id).is_ok()
                 && policy.borrow().as_ref().zip(username).is_none_or(has_same_roles)
         };

@@ -67,7 +67,11 @@ impl Worker {
                     transport.client_chain(),
                     "a connection is closed: its certificate is revoked",
                 );
-                self.engine.borrow_mut().disconnect_revoked(self.now(), socket.connection);
+                self.engine.borrow_mut().disconnect_for(
+                    self.now(),
+                    socket.connection,
+                    broker_core::engine::DriverCause::Revoked,
+                );
                 self.flush.set();
             }
             0

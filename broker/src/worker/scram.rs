@@ -77,7 +77,7 @@ impl Worker {
         let client_id = exchange.as_ref().ok().map(|exchange| exchange.request.client_id.clone());
         let given = exchange.as_ref().ok().map(|exchange| Arc::clone(&exchange.username));
         match exchange.and_then(|exchange| finish(*exchange, data)) {
-            Ok((username, message)) => {
+            Ok((username, message, is_previous)) => {
                 self.handle.counters.exchange_verified();
                 if client_id
                     .as_ref()
@@ -90,7 +90,7 @@ impl Worker {
                 let (data, name) = (message.into_bytes().into(), Arc::clone(&username));
                 let client_id = client_id.as_ref().map_or("", |it| it.as_str());
                 self.complete_login(id, Some(&name), client_id, move |it| {
-                    it.submit(id, ExchangeOutcome::Proved { username, data })
+                    it.submit(id, ExchangeOutcome::Proved { username, data, is_previous })
                 });
             }
             Err(refusal) => self.reject_auth_exchange(id, given.as_deref(), &refusal),
@@ -148,16 +148,22 @@ fn begin(
     Ok((Exchange { challenge, request, username, is_known }, message))
 }
 
-fn finish(exchange: Exchange, data: &[u8]) -> Result<(Arc<str>, String), Refusal> {
+/// Returns the user, server-final-message, and whether the client knows the previous password.
+fn finish(exchange: Exchange, data: &[u8]) -> Result<(Arc<str>, String, bool), Refusal> {
     let Exchange { challenge, request, username, is_known } = exchange;
     // Verify before checking the user, to avoid a timing leak.
-    let message = challenge.finish(data);
+    let now = broker_process::wall_clock::seconds().unsigned_abs();
+    let previous = request.policy.client(&username).and_then(|it| it.previous_password_at(now));
+    let previous =
+        previous.and_then(|it| challenge.with_credential(it.scram.clone()?).finish(data).ok());
+    let is_previous = previous.is_some();
+    let message = challenge.finish(data).or_else(|error| previous.ok_or(error));
     if !is_known {
         return Err(Refusal::NoCredential);
     }
     let message = message?;
     request.policy.admits(Some(&username), request.client_id.as_str())?;
-    Ok((username, message))
+    Ok((username, message, is_previous))
 }
 
 fn nonce() -> Result<String, Refusal> {

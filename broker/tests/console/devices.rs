@@ -32,6 +32,7 @@ fn cluster(size: usize, change: impl Fn(&mut RawConfig)) -> Vec<Broker> {
         topic: topic.into(),
         priority: 1,
         allow,
+        conditions: None,
     };
     let before = policy(&["pump"]);
     let records = before.records().records().map(|record| match (**record).clone() {

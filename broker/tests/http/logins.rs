@@ -23,7 +23,13 @@ use crate::support::node::policy;
 /// All but `pinned` may also use HTTP.
 fn own_topics(users: &[&str]) -> Policy {
     let acls = ["%u/#", "by-id/%c"].map(|topic| {
-        AclType::ALL.map(|acl_type| Acl { acl_type, topic: topic.into(), priority: 0, allow: true })
+        AclType::ALL.map(|acl_type| Acl {
+            acl_type,
+            topic: topic.into(),
+            priority: 0,
+            allow: true,
+            conditions: None,
+        })
     });
     let all = policy(users);
     let records = all.records().records().map(|record| match (**record).clone() {
@@ -170,7 +176,7 @@ fn a_request_receives_no_reply_while_its_subscription_is_dormant() {
     for record in &mut records {
         let Record::Role(role) = record else { continue };
         let (acl_type, topic) = (AclType::SubscribeLiteral, "pump/back".into());
-        role.acls.push(Acl { acl_type, topic, priority: 1, allow: false });
+        role.acls.push(Acl { acl_type, topic, priority: 1, allow: false, conditions: None });
     }
     let denied = Policy::from_records(records).unwrap();
     let (mut device, mut caller) = (broker.plain("pump"), Raw::to(broker.process.listener("http")));

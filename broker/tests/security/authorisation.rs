@@ -56,7 +56,7 @@ fn one_generated_policy_gets_the_decisions_of_the_reference_authoriser() {
 #[test]
 fn a_stored_denial_with_another_brokers_placeholder_is_logged_at_startup() {
     let (acl_type, topic) = (AclType::PublishClientSend, "a/${username}".to_owned());
-    let acls = vec![Acl { acl_type, topic, priority: 0, allow: false }];
+    let acls = vec![Acl { acl_type, topic, priority: 0, allow: false, conditions: None }];
     let mut world = World::new(0);
     world.upsert(vec![Record::Role(Role { acls, ..Role::new("old") })]);
     world.broker.process.stop();

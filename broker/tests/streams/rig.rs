@@ -65,6 +65,7 @@ pub(crate) fn add_streams(brokers: &[Broker], tables: &str) -> Policy {
                 topic: "#".into(),
                 priority: 0,
                 allow: true,
+                conditions: None,
             });
             records.push(Record::Role(role));
         }

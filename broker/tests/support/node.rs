@@ -87,6 +87,7 @@ pub(crate) fn policy(usernames: &[&str]) -> Policy {
         topic: topic.to_owned(),
         priority: 0,
         allow: true,
+        conditions: None,
     };
     let mut role = Role::new("all");
     role.acls = [

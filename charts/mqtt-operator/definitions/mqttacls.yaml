@@ -158,11 +158,19 @@ spec:
                 subjects:
                   description: "The users and groups that the ACL applies to; any entry may match."
                   items:
-                    description: "A subject of an MqttAcl. Set exactly one field, or `serviceAccount` with `namespace`."
+                    description: "A subject of an MqttAcl. Set exactly one field, `serviceAccount` with `namespace`, or any of `clientID`,\n`clientIDPattern` and `usernamePattern`."
                     properties:
                       anonymous:
                         description: "Clients without credentials."
                         type: "boolean"
+                      clientID:
+                        description: "Clients with this client ID, or with this prefix if it ends with `*`, whoever their user is.\nClients choose their own IDs."
+                        maxLength: 256
+                        type: "string"
+                      clientIDPattern:
+                        description: "Clients whose client ID contains a match of this regular expression."
+                        maxLength: 256
+                        type: "string"
                       group:
                         description: "A group name. Members can be MqttUsers, external users or dynamic security clients."
                         maxLength: 256
@@ -190,6 +198,10 @@ spec:
                         description: "The name of an MqttUser object."
                         maxLength: 253
                         minLength: 1
+                        type: "string"
+                      usernamePattern:
+                        description: "MqttUsers and external users whose username contains a match of this regular expression, such\nas `^app-`."
+                        maxLength: 256
                         type: "string"
                       users:
                         description: "Selects MqttUsers by label."
@@ -240,14 +252,41 @@ spec:
                     type: "object"
                     x-kubernetes-validations:
                       -
-                        message: "a subject requires exactly one of users, user, group, serviceAccount and anonymous, or a namespace with an optional serviceAccount: use a separate entry for each"
-                        rule: "(has(self.users) ? 1 : 0) + (has(self.user) ? 1 : 0) + (has(self.group) ? 1 : 0) + (has(self.serviceAccount) || has(self.__namespace__) ? 1 : 0) + (has(self.anonymous) ? 1 : 0) == 1"
+                        message: "a subject requires exactly one of users, user, group, serviceAccount and anonymous, a namespace with an optional serviceAccount, or any of clientID, clientIDPattern and usernamePattern: use a separate entry for each"
+                        rule: "(has(self.users) ? 1 : 0) + (has(self.user) ? 1 : 0) + (has(self.group) ? 1 : 0) + (has(self.serviceAccount) || has(self.__namespace__) ? 1 : 0) + (has(self.anonymous) ? 1 : 0) + (has(self.clientID) || has(self.clientIDPattern) || has(self.usernamePattern) ? 1 : 0) == 1"
                       -
                         message: "anonymous must be true: remove the entry to exclude anonymous clients"
                         rule: "!has(self.anonymous) || self.anonymous"
                   maxItems: 64
                   minItems: 1
                   type: "array"
+                when:
+                  description: "Restricts the rules for Publish and Subscribe to some messages and subscriptions."
+                  properties:
+                    "qos":
+                      description: "The QoS of the message, or the requested QoS of the subscription, is one of these."
+                      items:
+                        maximum: 2.0
+                        minimum: 0.0
+                        type: "integer"
+                      maxItems: 3
+                      minItems: 1
+                      type: "array"
+                    retain:
+                      description: "The message has this RETAIN flag."
+                      type: "boolean"
+                    shareName:
+                      description: "The subscription is shared, and has this share name."
+                      maxLength: 256
+                      type: "string"
+                    shared:
+                      description: "The subscription is shared, or is not."
+                      type: "boolean"
+                  type: "object"
+                  x-kubernetes-validations:
+                    -
+                      message: "shareName matches only shared subscriptions: remove it, or shared: false"
+                      rule: "!has(self.shareName) || !has(self.shared) || self.shared"
               required:
                 - "clusterRef"
                 - "rules"

@@ -220,6 +220,23 @@ spec:
                   maxItems: 64
                   type: "array"
                   x-kubernetes-list-type: "set"
+                passwordRotation:
+                  description: "Replaces the password, and keeps the previous one valid for a time."
+                  properties:
+                    overlapUntil:
+                      description: "When the previous password stops working, such as `2030-01-31T00:00:00Z`. A time in the past\nends the overlap at once."
+                      format: "date-time"
+                      maxLength: 64
+                      type: "string"
+                    revision:
+                      description: "Increase it to start a rotation. The current password becomes the previous one, and a\ngenerated password is replaced."
+                      maximum: 4294967295.0
+                      minimum: 1.0
+                      type: "integer"
+                  required:
+                    - "overlapUntil"
+                    - "revision"
+                  type: "object"
                 quotas:
                   default: {}
                   description: "Connection and rate limits."
@@ -270,6 +287,9 @@ spec:
                 -
                   message: "username must have at most 64 characters with x509: it is the certificate's common name"
                   rule: "!has(self.username) || !has(self.authentication.x509) || self.username.size() <= 64"
+                -
+                  message: "passwordRotation is for users with a password: remove it"
+                  rule: "!has(self.passwordRotation) || !has(self.authentication.x509)"
             status:
               default:
                 observedGeneration: -1

@@ -53,7 +53,8 @@ pub(crate) fn may_receive(client: &str, topic: &str) -> bool {
 
 fn role(name: &str, acl_type: AclType, topic: &str, allow: bool) -> Record {
     let mut role = Role::new(name);
-    role.acls = vec![Acl { acl_type, topic: topic.to_owned(), priority: 0, allow }];
+    role.acls =
+        vec![Acl { acl_type, topic: topic.to_owned(), priority: 0, allow, conditions: None }];
     Record::Role(role)
 }
 

@@ -2,11 +2,11 @@
 //! and writes after a restart.
 
 use std::collections::BTreeMap;
-use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 use std::time::{Duration, Instant, SystemTime};
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
 use mqtt_bench::process::usage;
 
 use super::BenchArgs;
@@ -25,13 +25,13 @@ pub(super) async fn run(args: &BenchArgs, count: usize) -> Result<()> {
     let dir = tempfile::tempdir()?;
     let (manifests, state) = (dir.path().join("manifests"), dir.path().join("state"));
     copy(Path::new("examples/quickstart"), &manifests)?;
-    std::fs::write(manifests.join("many.yaml"), many(count)?)?;
     let started = Instant::now();
+    std::fs::write(manifests.join("many.yaml"), many(args, dir.path(), count)?)?;
     let up = LocalUp::start(&args.operator(), &manifests, &state)?;
     up.until("ready", Duration::from_secs(300), async || up.wait_ready(5)).await?;
     let first = started.elapsed().as_secs_f64();
     println!(
-        "users: {count}: from nothing to Ready {first:.1} s, operator {:.1} MiB resident",
+        "users: {count}: from a CSV file to Ready {first:.1} s, operator {:.1} MiB resident",
         usage(up.pid())?.resident_bytes as f64 / f64::from(1 << 20)
     );
     drop(up);
@@ -54,15 +54,28 @@ pub(super) async fn run(args: &BenchArgs, count: usize) -> Result<()> {
     Ok(())
 }
 
-fn many(count: usize) -> Result<String> {
-    let mut text = String::new();
-    for n in 0..count {
-        writeln!(
-            text,
-            "---\napiVersion: mqtt.dunlin.io/v1alpha1\nkind: MqttUser\nmetadata: {{name: device-{n}, labels: {{kind: pump}}}}\nspec: {{clusterRef: {{name: fleet}}, authentication: {{password: {{}}}}}}"
-        )?;
-    }
-    Ok(text)
+/// Imports a spreadsheet with this many rows.
+fn many(args: &BenchArgs, dir: &Path, count: usize) -> Result<Vec<u8>> {
+    let rows = String::from_iter((0..count).map(|n| {
+        format!(
+            "PMP_{n:06};pump
+"
+        )
+    }));
+    std::fs::write(
+        dir.join("devices.csv"),
+        format!(
+            "Serial;Kind
+{rows}"
+        ),
+    )?;
+    let mut import = Command::new(args.operator());
+    let output = import
+        .args(["ctl", "users", "import", "-c", "fleet"])
+        .arg(dir.join("devices.csv"))
+        .output()?;
+    ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    Ok(output.stdout)
 }
 
 /// The modification times after [`QUIET`] without writes, or after [`SETTLES_WITHIN`].

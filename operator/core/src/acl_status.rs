@@ -8,6 +8,9 @@ use crate::condition::{Finding, mark_stalled, set_conditions};
 use crate::policy::{AclFacts, Enforcement, Problem};
 use crate::user::status::enforced_condition;
 
+/// The reason of `Compiled` for a valid MqttAcl with likely mistakes.
+pub(crate) const WITH_WARNINGS: &str = "CompiledWithWarnings";
+
 /// The inputs for an MqttAcl's status.
 #[derive(Clone, Debug)]
 pub struct AclStatusInput<'a> {
@@ -86,7 +89,10 @@ fn compiled_condition(input: &AclStatusInput<'_>) -> Finding {
         return Finding::new(type_, false, "NotCompiled", message);
     };
     match facts.problems.first() {
-        None => Finding::new(type_, true, "Compiled", facts.notes.join("; ")),
+        None if facts.warnings.is_empty() => {
+            Finding::new(type_, true, "Compiled", facts.notes.join("; "))
+        }
+        None => Finding::new(type_, true, WITH_WARNINGS, facts.notes.join("; ")),
         Some(first) => {
             let messages: Vec<&str> = facts.problems.iter().map(|p| p.message.as_str()).collect();
             Finding::new(type_, false, first.reason.as_str(), messages.join("; "))

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use operator_api::{Condition, MqttAclStatus, MqttUserStatus};
 
+use crate::acl_status::WITH_WARNINGS;
 use crate::certificate_expiry::CERTIFICATE_RENEWED;
 use crate::kinds::{QUEUE_HAS_ROOM, Status};
 
@@ -73,10 +74,15 @@ impl<'a> StatusView<'a> {
         self.conditions.is_empty()
     }
 
-    /// The condition for a nearly full queue or an expiring certificate.
+    /// The condition for a nearly full queue, an expiring certificate or a likely mistake in an MqttAcl.
     fn warning(&self) -> Option<&'a Condition> {
         let types = [QUEUE_HAS_ROOM, CERTIFICATE_RENEWED];
-        self.conditions.iter().find(|one| types.contains(&&*one.type_) && one.status == "False")
+        let is_ready = self.ready().is_some_and(|it| it.status == "True");
+        self.conditions.iter().find(|one| match &*one.type_ {
+            "Compiled" => is_ready && one.reason == WITH_WARNINGS,
+            "Conflicts" => is_ready && one.status == "True",
+            other => types.contains(&other) && one.status == "False",
+        })
     }
 
     fn ready(&self) -> Option<&'a Condition> {
@@ -237,6 +243,18 @@ mod tests {
         assert_eq!(reasons(&missing, &sound), Some((false, "Enforced".to_owned())));
         let refused = status(1, "PolicyRefused", Some("r1"));
         assert_eq!(reasons(&sound, &refused), bad("PolicyRefused"));
+    }
+
+    #[test]
+    fn a_ready_acl_with_a_likely_mistake_causes_a_warning() {
+        let before = status(1, "Enforced", Some("r1"));
+        let mut after = before.clone();
+        let found = Finding::new("Compiled", true, WITH_WARNINGS, "no user is named bob");
+        let mut conditions = Vec::new();
+        set_conditions(&mut conditions, &[found], Some(1), Timestamp::UNIX_EPOCH);
+        after.conditions.extend(conditions);
+        assert_eq!(reasons(&before, &after), Some((true, WITH_WARNINGS.to_owned())));
+        assert_eq!(reasons(&after, &after), None);
     }
 
     fn some(count: usize, is_problem: bool) -> Vec<(usize, StatusEvent)> {

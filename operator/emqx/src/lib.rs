@@ -57,6 +57,8 @@ struct Source<'a> {
     is_complete: bool,
     /// EMQX's major version, if an image or an export shows it.
     version: Option<u32>,
+    /// The security profile of EMQX 6, if it is known.
+    profile: Option<String>,
     /// The configuration and deployment files that were parsed.
     parsed_files: BTreeSet<String>,
     /// The directory of the export's tables.

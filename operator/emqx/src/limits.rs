@@ -131,7 +131,15 @@ fn add_protocol_limits(source: &Source<'_>, plan: &mut Plan<'_>) -> Result<(), E
     }
     for (key, harmless) in RESTRICTIONS {
         if mqtt(key).text()?.is_some_and(|value| value != harmless) {
-            plan.remark(Wider, "An MqttCluster cannot enforce these limits on packets and client IDs. Use an extension, or an MqttUser's clientIDs", &mqtt(key));
+            let text = match key {
+                "peer_cert_as_clientid" => {
+                    "Client IDs are not taken from certificates, so any user can claim one, with its ACL rules. Set each MqttUser's clientIDs"
+                }
+                _ => {
+                    "An MqttCluster cannot enforce these limits on packets. Use an extension, or an MqttAcl's conditions"
+                }
+            };
+            plan.remark(Wider, text, &mqtt(key));
         }
     }
     Ok(())

@@ -117,9 +117,7 @@ pub(crate) fn import_listeners(
     served.store_in_secrets(plan);
     by_ca.into_iter().for_each(|(pem, names)| add_certificate_provider(pem, &names, plan));
     report_quic(&root.get("listeners.quic"), plan);
-    for listener in plan.spec["listeners"].as_array_mut().into_iter().flatten() {
-        listener["service"] = service.clone();
-    }
+    share_service(service, plan);
     if plan.listeners().iter().any(|it| it["acknowledgePlaintext"] == false)
         && plan.options.ca.is_none()
     {
@@ -127,6 +125,16 @@ pub(crate) fn import_listeners(
         plan.report.add(Different, text);
     }
     Ok(listeners)
+}
+
+/// EMQX has one Service for all listeners, and so one address.
+fn share_service(service: &Value, plan: &mut Plan<'_>) {
+    if let Some([first, others @ ..]) = plan.spec["listeners"].as_array_mut().map(Vec::as_mut_slice)
+        && !service.is_null()
+    {
+        first["service"] = service.clone();
+        others.iter_mut().for_each(|it| it["service"] = json!({"sharedWith": first["name"]}));
+    }
 }
 
 fn report_quic(section: &Setting<'_>, plan: &mut Plan<'_>) {

@@ -3,8 +3,9 @@
 use std::collections::BTreeSet;
 
 use broker_policy::PasswordHash;
+use operator_api::latest::AclConditions;
 use operator_core::policy::check_topic;
-use operator_migration::Difference::{Different, Unsupported};
+use operator_migration::Difference::{Different, LostAccess, Unsupported};
 use operator_migration::{
     AclRule, Audience, EXPANSION_ADVICE, Error, Password, Plan, RuleTopic, Setting, User,
     expand_username, object_name,
@@ -82,39 +83,50 @@ pub(crate) fn import_rbac(
     Ok(())
 }
 
-/// The actions that a permission grants. One with a condition needs the user's consent.
-fn granted_actions(permission: &Setting<'_>, plan: &mut Plan<'_>) -> Result<Vec<Action>, Error> {
+/// The actions that a permission grants, each with its conditions.
+fn granted_actions(permission: &Setting<'_>) -> Result<Vec<(Action, AclConditions)>, Error> {
     let parse = |text: &str| {
         [("publish", [true, false]), ("subscribe", [false, true]), ("all", [true; 2])]
             .into_iter()
             .find(|(own, _)| *own == text)
     };
-    let activity = permission
-        .get("activity")
-        .parse_with("PUBLISH, SUBSCRIBE or ALL", parse)?
-        .map_or([true; 2], |(_, both)| both);
-    let limits = |key, any| Ok::<_, Error>(permission.get(key).text_or(any)? != any);
-    let is_unshared = permission.get("shared-subscription").text_or("ALL")? == "NOT_SHARED";
-    let limits_sharing =
-        limits("shared-subscription", "ALL")? | (limits("shared-group", "#")? && !is_unshared);
-    let conditions =
-        [limits("qos", "ALL")? | limits("retain", "ALL")?, limits("qos", "ALL")? | limits_sharing];
-    let actions: [(&str, Action); 2] =
-        [("publish", RuleTopic::Publish), ("subscribe", RuleTopic::Subscribe)];
-    let mut granted = Vec::new();
-    for (((name, action), is_granted), has_condition) in
-        actions.into_iter().zip(activity).zip(conditions)
-    {
-        let what = format!("these permissions to {name} are");
-        let restriction = "qos, retain, shared-subscription or shared-group";
-        let condition = (is_granted && has_condition, restriction, permission.clone());
-        if !plan.may_drop_restrictions([condition], &what) {
-            plan.remark(Unsupported, &format!("The permission to {name} is omitted"), permission);
-        } else if is_granted {
-            granted.push(action);
+    let activity = permission.get("activity").parse_with("PUBLISH, SUBSCRIBE or ALL", parse)?;
+    let [publishes, subscribes] = activity.map_or([true; 2], |(_, both)| both);
+    let levels = permission
+        .get("qos")
+        .one_of(&["ALL", "ZERO", "ONE", "TWO", "ZERO_ONE", "ZERO_TWO", "ONE_TWO"])?;
+    let mut when = AclConditions::default();
+    let named = (0..).zip(["ZERO", "ONE", "TWO"]).filter(|it| levels.contains(it.1));
+    when.qos = Some(Vec::from_iter(named.map(|it| it.0))).filter(|it| !it.is_empty());
+    let with = |retain, shared, share_name: Option<&str>| {
+        let mut when = when.clone();
+        (when.retain, when.shared, when.share_name) =
+            (retain, shared, share_name.map(str::to_owned));
+        when
+    };
+    let retain = permission.get("retain").one_of(&["ALL", "RETAINED", "NOT_RETAINED"])?;
+    let sharing = permission.get("shared-subscription").one_of(&["ALL", "SHARED", "NOT_SHARED"])?;
+    let subscriptions = match (sharing, permission.get("shared-group").text_or("#")?) {
+        ("NOT_SHARED", _) => vec![with(None, Some(false), None)],
+        ("ALL", "#") => vec![with(None, None, None)],
+        (_, "#") => vec![with(None, Some(true), None)],
+        // A share name restricts only shared subscriptions. No client can use an invalid one.
+        (_, name) => {
+            let is_valid = (1..=256).contains(&name.len())
+                && !name.contains(|c: char| "/+#".contains(c) || c.is_control());
+            let unshared = (sharing == "ALL").then(|| with(None, Some(false), None));
+            unshared.into_iter().chain(is_valid.then(|| with(None, None, Some(name)))).collect()
         }
-    }
-    Ok(granted)
+    };
+    let publish = (
+        RuleTopic::Publish as Action,
+        with((retain != "ALL").then_some(retain == "RETAINED"), None, None),
+    );
+    let subscriptions = subscriptions
+        .into_iter()
+        .filter(|_| subscribes)
+        .map(|it| (RuleTopic::Subscribe as Action, it));
+    Ok(publishes.then_some(publish).into_iter().chain(subscriptions).collect())
 }
 
 /// The filter in an MqttAcl's syntax; `None` if an MqttAcl would read it differently.
@@ -136,7 +148,7 @@ fn add_permission(group: &str, permission: &Setting<'_>, plan: &mut Plan<'_>) ->
         .replace("${clientid}", "%")
         .replace("${{username}}", "${username}")
         .replace("${{clientid}}", "${clientid}");
-    let actions = granted_actions(permission, plan)?;
+    let actions = granted_actions(permission)?;
     let grants = match translate_filter(&topic) {
         Some(filter) => vec![(Audience::Group(group.to_owned()), Some(filter))],
         None => {
@@ -158,10 +170,20 @@ fn add_permission(group: &str, permission: &Setting<'_>, plan: &mut Plan<'_>) ->
     for (who, filter) in grants {
         match filter {
             Some(filter) => {
-                let topics = actions.iter().map(|action| action(filter.clone())).collect();
-                plan.add_rule(AclRule { allows: true, audience: [who].into(), topics });
+                for (action, when) in &actions {
+                    let (audience, topics) = ([who.clone()].into(), vec![action(filter.clone())]);
+                    plan.add_rule_when(AclRule { allows: true, audience, topics }, when);
+                }
             }
-            None => plan.remark(Unsupported, "An MqttAcl cannot express these topics, so they are omitted. Make the client ID a whole level", permission),
+            None => {
+                let text = "An MqttAcl cannot express these topics, so they are omitted. Make the client ID a whole level";
+                plan.remark(Unsupported, text, permission);
+                plan.report.entry_for(
+                    LostAccess,
+                    "The users of these roles lose a permission",
+                    format!("{group}: {written}"),
+                );
+            }
         }
     }
     Ok(())

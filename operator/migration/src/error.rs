@@ -30,11 +30,21 @@ pub enum Error {
     },
     /// The result would allow more than the source.
     #[error(
-        "the cluster would allow more than before:\n\n{list}\nNothing was written. To import anyway, add --accept-wider"
+        "the cluster would allow more than before:\n\n{list}\nNothing was written. To import anyway, add --accept-wider={names}"
     )]
     Wider {
         /// The differences, as Markdown.
         list: String,
+        /// Their names, separated by commas.
+        names: String,
+    },
+    /// `--accept-wider` names a difference that does not occur.
+    #[error(
+        "--accept-wider: this import has no difference named {name:?}. Import without the option to list the names"
+    )]
+    UnknownWidening {
+        /// The name.
+        name: String,
     },
     /// The state can't be read or written.
     #[error("the backup: {reason}")]

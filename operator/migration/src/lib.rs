@@ -11,6 +11,7 @@ mod placeholders;
 mod plan;
 mod report;
 mod settings;
+pub mod spreadsheet;
 pub mod tls;
 pub mod yaml;
 
@@ -22,7 +23,7 @@ pub use names::object_name;
 pub use placeholders::{is_secret_reference, is_variable};
 pub use plan::{
     AclRule, Audience, ClientCertificates, EXPANSION_ADVICE, Imported, Listener, Options, Password,
-    Plan, QOS0_ADVICE, RuleTopic, User, expand_username,
+    Plan, QOS0_ADVICE, RuleTopic, Selector, User, expand_username,
 };
 pub use report::{Difference, Report};
 pub use settings::{DEPTH_MAX, EXPANSION_BYTES_MAX, Node, NodeValue, Setting};

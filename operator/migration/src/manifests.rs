@@ -8,7 +8,7 @@ use operator_api::latest::{MqttAcl, MqttCluster, MqttUser};
 use operator_core::cluster::{ClusterFacts, ValidatedCluster, validate};
 use operator_core::kinds::Object;
 use operator_core::policy::{
-    CompiledPolicy, PolicyInput, UserCredential, UserInput, compile, provided_hash, salt_of_user,
+    CompiledPolicy, Compiler, PolicyInput, UserCredential, UserInput, provided_hash, salt_of_user,
 };
 use operator_core::user::SecretData;
 use operator_core::user::credentials::stored_password;
@@ -57,8 +57,14 @@ impl Manifests {
     /// Compiles the policy as the operator would. Known passwords get Mosquitto-compatible hashes.
     #[must_use]
     pub fn compile(&self) -> CompiledPolicy {
+        self.compile_with(Compiler::default())
+    }
+
+    /// As [`Self::compile`], with another compiler.
+    #[must_use]
+    pub fn compile_with(&self, mut compiler: Compiler) -> CompiledPolicy {
         let input = |user| UserInput { user, credential: self.credential(user) };
-        compile(&PolicyInput {
+        compiler.compile(&PolicyInput {
             namespace: self.namespace(),
             cluster: self.name(),
             settings: &self.cluster.spec.policy,

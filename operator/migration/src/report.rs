@@ -5,6 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 /// The kind of a difference, the most urgent first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Difference {
+    /// A client can no longer connect, publish or subscribe.
+    LostAccess,
     /// A client has more access than before.
     Wider,
     /// A feature or some data is not migrated.
@@ -25,6 +27,15 @@ pub struct Report {
     /// Counts of the things that were carried over.
     pub imported: Vec<String>,
     findings: BTreeMap<Difference, BTreeMap<String, BTreeSet<String>>>,
+}
+
+/// The name by which `--accept-wider` accepts a difference: the first significant words of its text.
+pub(crate) fn widening_name(text: &str) -> String {
+    const SKIPPED: &str = "a an and are by cannot do does dunlin enforce for has in is its may not of on or s that the these to what";
+    let clause = text.split(", ").next().unwrap_or_default().to_ascii_lowercase();
+    let words = clause.split(|c: char| !c.is_ascii_alphanumeric());
+    let words = words.filter(|word| !word.is_empty() && !SKIPPED.split(' ').any(|it| it == *word));
+    Vec::from_iter(words.take(4)).join("-")
 }
 
 impl Report {
@@ -53,12 +64,24 @@ impl Report {
         lost.into_iter().for_each(|item| self.entry_for(kind, text, item));
     }
 
+    /// The [names](widening_name) of the differences that allow more.
+    pub(crate) fn widenings(&self) -> BTreeSet<String> {
+        self.findings
+            .get(&Difference::Wider)
+            .into_iter()
+            .flatten()
+            .map(|it| widening_name(it.0))
+            .collect()
+    }
+
     /// The differences of one kind as a Markdown list, with at most `items_max` items below each.
     #[must_use]
     pub fn bullets(&self, kind: Difference, items_max: usize) -> String {
         let mut text = String::new();
         for (finding, items) in self.findings.get(&kind).into_iter().flatten() {
-            text += &format!("- {finding}\n");
+            let name =
+                (kind == Difference::Wider).then(|| format!(" (`{}`)", widening_name(finding)));
+            text += &format!("- {finding}{}\n", name.unwrap_or_default());
             text.extend(items.iter().take(items_max).map(|item| format!("  - `{item}`\n")));
             if items.len() > items_max {
                 text += &format!("  - and {} more\n", items.len() - items_max);
@@ -71,6 +94,7 @@ impl Report {
     #[must_use]
     pub fn render(&self, items_max: usize) -> String {
         let sections = [
+            ("Who loses access", self.bullets(Difference::LostAccess, items_max)),
             ("Carried over", self.imported.iter().map(|line| format!("- {line}\n")).collect()),
             ("Allows more than before", self.bullets(Difference::Wider, items_max)),
             ("Gaps", self.bullets(Difference::Gap, items_max)),

@@ -72,7 +72,18 @@ impl HttpsAdmin {
         path: &str,
         body: &B,
     ) -> Result<T, AdminError> {
-        let timeout = CHANGE_TIMEOUT + self.client.dial.detour();
+        self.post_within(CHANGE_TIMEOUT, broker, path, body).await
+    }
+
+    /// As [`Self::post`], with another timeout.
+    pub(crate) async fn post_within<B: Serialize + Sync + ?Sized, T: DeserializeOwned>(
+        &self,
+        timeout: Duration,
+        broker: &BrokerEndpoint,
+        path: &str,
+        body: &B,
+    ) -> Result<T, AdminError> {
+        let timeout = timeout + self.client.dial.detour();
         let question = AdminRequest::new(broker, Method::POST, path, timeout);
         let body = serde_json::to_vec(body)
             .map_err(|error| question.malformed_error(error.to_string()))?;

@@ -16,8 +16,8 @@ const AFTER_HELP: &str = "Examples:
   kubectl mqtt -n iot can pump-17 publish fleet/pump-17/telemetry/flow
   kubectl mqtt -n iot subscribe -u control-room 'fleet/#'
 
-Exit status: 0 on success; 1 if status, why, can or a rule, schema or extension test has a negative
-result, or if export, forget, revoke or a replay is incomplete; 2 on error.";
+Exit status: 0 on success; 1 if status, why, can, validate, diff --fail-on-loss or a rule, schema or
+extension test has a negative result, or if export, forget, revoke or a replay is incomplete; 2 on error.";
 
 /// Inspects and operates Dunlin's MQTT clusters.
 #[derive(Debug, Parser)]
@@ -103,7 +103,14 @@ pub(super) enum Command {
     /// is not ready, or why a device is silent.
     Why(WhyArgs),
     /// Check whether a user may access a topic, and show the deciding ACL rule.
-    Can(CanArgs),
+    Can(super::access::CanArgs),
+    /// Validate manifests and test their ACLs against expectations, without a cluster.
+    Validate(super::access::ValidateArgs),
+    /// Preview who would gain or lose access if manifests were applied. Changes nothing.
+    Diff(super::access::DiffArgs),
+    /// Create MqttUsers from a CSV file, export their credentials, or list them.
+    #[command(subcommand)]
+    Users(super::users::UsersCommand),
     /// Open the console in your browser, with your own role.
     Console(super::console::ConsoleArgs),
     /// Trace the packets of a client or topic live, with the reason for each outcome.
@@ -176,36 +183,6 @@ pub(super) struct WhyArgs {
         super::why_not_ready::format_kinds("and")
     ))]
     pub(super) object: Vec<String>,
-}
-
-#[derive(Debug, Args)]
-pub(super) struct CanArgs {
-    /// The MqttUser or its username; '' for an anonymous client.
-    pub(super) user: String,
-    /// The action.
-    #[arg(ignore_case = true)]
-    pub(super) action: Action,
-    /// The topic, or the filter of a subscription.
-    pub(super) topic: String,
-    /// The client ID, substituted for %c [default: the user's first client ID, or the username].
-    #[arg(short = 'i', long)]
-    pub(super) client_id: Option<String>,
-    /// Assume that this identity provider in spec.authentication accepts the user [default: look
-    /// the user up].
-    #[arg(long)]
-    pub(super) source: Option<String>,
-    /// Assume that the provider assigns the user this group. May be repeated.
-    #[arg(long = "group", value_name = "GROUP", requires = "source")]
-    pub(super) groups: Vec<String>,
-}
-
-#[derive(Debug, Clone, Copy, ValueEnum)]
-pub(super) enum Action {
-    Publish,
-    Subscribe,
-    Receive,
-    Unsubscribe,
-    Replay,
 }
 
 #[derive(Debug, Args)]

@@ -213,7 +213,7 @@ impl<T> Responses<T> {
     }
 }
 
-fn readable_error(error: AdminError) -> anyhow::Error {
+pub(super) fn readable_error(error: AdminError) -> anyhow::Error {
     match error {
         AdminError::Refused { broker, body, .. } if body.reason == Reason::NotFound => anyhow!(
             "broker {broker} is too old for this command: upgrade the cluster (spec.version)"

@@ -32,6 +32,9 @@ pub(super) struct DevicesArgs {
     /// Only devices whose latest connection attempt, subscription or message was refused.
     #[arg(long)]
     refused: bool,
+    /// Only devices that have not logged in with the new password of their user's rotation.
+    #[arg(long)]
+    previous_password: bool,
     /// Maximum number of devices; 0 lists all.
     #[arg(long, default_value_t = 100)]
     limit: usize,
@@ -44,6 +47,7 @@ pub(super) async fn run_devices(session: &Session, args: &DevicesArgs) -> Result
     query.online = (args.online || args.offline).then_some(args.online);
     query.not_seen_for_seconds = args.not_seen_for.map_or(0, |it| it.as_secs().unsigned_abs());
     query.only_refused = args.refused;
+    query.only_previous_password = args.previous_password;
     let limit = if args.limit == 0 { usize::MAX } else { args.limit };
     let page = list_devices(&brokers, brokers.most_up_to_date().await?, query, limit).await?;
     let rows = page.devices.iter().map(|it| {

@@ -4,7 +4,7 @@
 //! brokers. Each command returns an `CommandOutput`. Diagnosis and redaction logic is in
 //! `operator_core::diagnosis`.
 
-mod access_check;
+mod access;
 mod admin_certificate;
 mod admin_roles;
 mod args;
@@ -42,6 +42,7 @@ mod schema;
 mod status;
 mod stream;
 mod trace;
+mod users;
 mod why_not_ready;
 
 use std::process::ExitCode;
@@ -115,10 +116,23 @@ async fn run(args: &CtlArgs, program: Program) -> Result<bool> {
         }
         args::TopCommand::Cluster(command) => command,
     };
+    if let Some(answer) = run_offline(&args.global, command) {
+        return answer?.print(args.global.output == args::Format::Json);
+    }
     let session = Session::open(&args.global, program).await?;
     let answer = dispatch(&session, command).await;
     session.progress.stop();
     answer?.print(session.is_json)
+}
+
+/// Runs a command that needs no cluster; `None` for the others.
+fn run_offline(global: &args::GlobalArgs, command: &Command) -> Option<Result<CommandOutput>> {
+    match command {
+        Command::Can(args) if !args.files.is_empty() => Some(access::check_in_files(global, args)),
+        Command::Validate(args) => Some(access::validate(global, args)),
+        Command::Users(users::UsersCommand::Import(args)) => Some(users::import(global, args)),
+        _ => None,
+    }
 }
 
 /// Boxed, because the commands' futures are too large for a thread's stack in debug builds.
@@ -129,7 +143,15 @@ fn dispatch<'a>(
     match command {
         Command::Status(args) => status::status(session, args).boxed_local(),
         Command::Why(args) => why_not_ready::explain_readiness(session, args).boxed_local(),
-        Command::Can(args) => access_check::check_access(session, args).boxed_local(),
+        Command::Can(args) => access::check_access(session, args).boxed_local(),
+        Command::Diff(args) => access::diff(session, args).boxed_local(),
+        Command::Users(users::UsersCommand::Export(args)) => {
+            users::export(session, args).boxed_local()
+        }
+        Command::Users(users::UsersCommand::List(args)) => users::list(session, args).boxed_local(),
+        Command::Validate(_) | Command::Users(users::UsersCommand::Import(_)) => {
+            async { anyhow::bail!("this command needs no cluster") }.boxed_local()
+        }
         Command::Console(args) => console::run_console(session, args).boxed_local(),
         Command::Trace(args) => trace::trace(session, args).boxed_local(),
         Command::Clients(args) => clients::run_clients(session, args).boxed_local(),

@@ -8,7 +8,7 @@ use operator_api::latest::{MqttCluster, MqttUser};
 use operator_core::diagnosis::{Dependent, Evidence, Why};
 use serde_json::json;
 
-use super::access_check::{identity_facts, query_decision};
+use super::access::{identity_facts, query_decision};
 use super::args::WhyArgs;
 use super::broker_connections::broker_names;
 use super::command_context::Session;
@@ -204,7 +204,7 @@ async fn find_external_user(session: &Session, name: &str) -> Result<Option<Obje
     let Some(cluster) = cluster.filter(|one| !one.spec.authentication.is_empty()) else {
         return Ok(None);
     };
-    let decision = query_decision(session, &cluster, &AccessRequest::login_of(name)).await?;
+    let decision = query_decision(session, &cluster, &AccessRequest::login_of(name).into()).await?;
     Ok(decision.login(name).map(|found| Object::OutsideUser(name.to_owned(), found)))
 }
 

@@ -10,7 +10,7 @@ pub(crate) mod backup_request_files;
 mod cluster;
 mod cluster_metrics;
 mod inspect;
-mod manifest;
+pub(crate) mod manifest;
 mod manifest_diff;
 mod ports;
 mod process;

@@ -1,6 +1,7 @@
 //! Terminal output of `local up`: one line per step, with the elapsed time. IO: writes to standard
 //! output.
 
+use std::cell::Cell;
 use std::io::Write as _;
 use std::sync::Arc;
 use std::time::Instant;
@@ -26,6 +27,33 @@ impl Terminal {
     /// Prints text without a prefix.
     pub(crate) fn print_text(&self, text: &str) {
         write_out(&format!("{text}\n"));
+    }
+}
+
+/// Reports the progress of a long step every two seconds. A quick step prints nothing.
+#[derive(Debug)]
+pub(crate) struct Progress {
+    terminal: Terminal,
+    subject: String,
+    /// When the step began, or last printed.
+    last: Cell<Instant>,
+}
+
+impl Progress {
+    pub(crate) fn start(terminal: &Terminal, subject: &str) -> Self {
+        Self {
+            terminal: terminal.clone(),
+            subject: subject.to_owned(),
+            last: Instant::now().into(),
+        }
+    }
+
+    /// Prints `done of total what`, if it is time to.
+    pub(crate) fn report(&self, done: usize, total: usize, what: &str) {
+        if self.last.get().elapsed().as_secs() >= 2 {
+            self.last.set(Instant::now());
+            self.terminal.print_step(&self.subject, &format!("{done} of {total} {what}"));
+        }
     }
 }
 

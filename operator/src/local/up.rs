@@ -23,7 +23,7 @@ use super::manifest_diff::{edits, statuses_of, without_statuses};
 use super::process;
 use super::state_directory::{Session, StateDir, write_private};
 use super::store::Store;
-use super::terminal::Terminal;
+use super::terminal::{Progress, Terminal};
 use super::watch::ManifestWatch;
 use crate::args::UpArgs;
 use crate::health::{self, Readiness};
@@ -167,6 +167,7 @@ impl Up {
     fn reload_manifests(&mut self) {
         let noticed = Instant::now();
         self.session.files = Some(self.platform.inputs.version());
+        self.loader.progress = Some(Progress::start(&self.platform.console, "manifests"));
         let reading = self.loader.read(&self.objects, Timestamp::now());
         self.reload_at =
             reading.is_deleting.then(|| Instant::now() + BELIEVED_AFTER.unsigned_abs());

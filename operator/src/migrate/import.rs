@@ -50,9 +50,10 @@ pub struct ImportArgs {
     /// Treat the source as AWS IoT Core policies, skipping format detection.
     #[arg(long)]
     aws_iot: bool,
-    /// Import even if some restrictions of EMQX, HiveMQ or AWS IoT Core are lost.
-    #[arg(long)]
-    accept_wider: bool,
+    /// Import even if some restrictions of EMQX, HiveMQ or AWS IoT Core are lost: those with these
+    /// names from the report, or else all.
+    #[arg(long, value_name = "NAMES", num_args = 0.., require_equals = true, value_delimiter = ',')]
+    accept_wider: Option<Vec<String>>,
     /// For AWS IoT Core: a JSON list of devices with their policies, certificates and things.
     #[arg(long, value_name = "FILE")]
     devices: Option<PathBuf>,
@@ -84,7 +85,8 @@ impl ImportArgs {
             version: env!("CARGO_PKG_VERSION"),
             replicas: self.replicas,
             ca: ca_key.as_deref().map(|key| (ca_certificate.as_deref(), key)),
-            accepts_wider: self.accept_wider,
+            accepts_wider: self.accept_wider.as_ref().is_some_and(Vec::is_empty),
+            accepted: self.accept_wider.as_deref().unwrap_or_default(),
             without_retained: self.without_database,
             now: Timestamp::now(),
         };
@@ -178,7 +180,7 @@ impl ImportArgs {
             output: &self.output,
             cluster: self.name.as_deref(),
             namespace: self.namespace.as_deref(),
-            accepts_wider: self.accept_wider,
+            accepts_wider: self.accept_wider.as_ref().is_some_and(Vec::is_empty),
         })
     }
 

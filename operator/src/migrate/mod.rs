@@ -15,3 +15,4 @@ pub use import::ImportArgs;
 fn read(path: &std::path::Path) -> anyhow::Result<Vec<u8>> {
     anyhow::Context::with_context(std::fs::read(path), || format!("cannot read {}", path.display()))
 }
+pub(crate) use output::write_private_files;

@@ -11,10 +11,9 @@ use operator_api::measure;
 use operator_api::user::CertificateReport;
 use operator_core::backup::IdentityImport;
 use operator_core::policy::{Problem, ProblemReason, UserCredential};
-use operator_core::user::credentials::{
-    certificates_since, stored_certificates_since, stored_password,
-};
+use operator_core::user::credentials::{certificates_since, stored_certificates_since};
 use operator_core::user::orphaned::RESTORED;
+use operator_core::user::rotation::{next_update, stored_credential};
 use operator_core::user::{PasswordRequest, SecretData, password_secret, x509_secret};
 use operator_pki::{
     Authority, CertificateFacts, DeviceRequest, LeafRequest, ensure_leaf, ensure_leaf_for_csr,
@@ -90,7 +89,7 @@ impl IssueRequest<'_> {
     pub(crate) fn issue(&self, given: Option<&[u8]>, now: Timestamp) -> Result<Issued, Problem> {
         match self.user.spec.authentication.x509 {
             Some(_) => issue_certificate(self, given, now),
-            None => issue_password(self, given),
+            None => issue_password(self, given, now),
         }
     }
 
@@ -117,7 +116,11 @@ impl IssueRequest<'_> {
 }
 
 /// Returns the `chosen` password, the existing one, or a new one.
-fn issue_password(request: &IssueRequest<'_>, provided: Option<&[u8]>) -> Result<Issued, Problem> {
+fn issue_password(
+    request: &IssueRequest<'_>,
+    provided: Option<&[u8]>,
+    now: Timestamp,
+) -> Result<Issued, Problem> {
     let data = password_secret(&PasswordRequest {
         user: request.user,
         cluster_id: request.cluster_id,
@@ -126,8 +129,10 @@ fn issue_password(request: &IssueRequest<'_>, provided: Option<&[u8]>) -> Result
         existing: request.existing,
         provided,
         random: random::secure_bytes(),
+        now,
     })?;
-    Ok(Issued { credential: stored(&data), data, certificate: None, renew_at: None, problem: None })
+    let (credential, renew_at) = (stored_credential(&data), next_update(&data));
+    Ok(Issued { credential, data, certificate: None, renew_at, problem: None })
 }
 
 /// Returns a certificate from the cluster's CA: the existing one if it matches and is not due for
@@ -242,16 +247,10 @@ pub(crate) fn fallback_credential(
                 }
             }
         },
-        (Some(before @ UserCredential::Password(..)), _) => before,
-        (_, Some(existing)) => stored(existing),
+        (Some(before @ (UserCredential::Password(..) | UserCredential::Rotating(..))), _) => before,
+        (_, Some(existing)) => stored_credential(existing),
         (_, None) => UserCredential::Missing,
     }
-}
-
-/// The existing password in a Secret.
-fn stored(data: &SecretData) -> UserCredential {
-    stored_password(data)
-        .map_or(UserCredential::Missing, |(hash, scram)| UserCredential::Password(hash, scram))
 }
 
 /// The problem for missing credentials.

@@ -157,7 +157,7 @@ pub(super) fn acl_spec(acl: &Acl) -> AclSpec {
         AclType::UnsubscribeLiteral => AclAction::UnsubscribeLiteral,
         AclType::Replay => AclAction::Replay,
     };
-    AclSpec { action, topic: acl.topic.clone(), allow: acl.allow, priority: acl.priority }
+    AclSpec { action, topic: acl.described_topic(), allow: acl.allow, priority: acl.priority }
 }
 
 fn acl_from_spec(spec: &AclSpec) -> Acl {
@@ -170,7 +170,13 @@ fn acl_from_spec(spec: &AclSpec) -> Acl {
         AclAction::UnsubscribeLiteral => AclType::UnsubscribeLiteral,
         AclAction::Replay => AclType::Replay,
     };
-    Acl { acl_type, topic: spec.topic.clone(), allow: spec.allow, priority: spec.priority }
+    Acl {
+        acl_type,
+        topic: spec.topic.clone(),
+        allow: spec.allow,
+        priority: spec.priority,
+        conditions: None,
+    }
 }
 
 /// The groups and roles that a record references.

@@ -135,6 +135,8 @@ impl View {
         lines.extend(truncation_comment(rules.len(), "rules"));
         let advice =
             "# The role also denies subscriptions with wildcards. An MqttAcl cannot express that.";
+        let warning = "# Incomplete: the rules lack their conditions. See the original MqttAcl.";
+        lines.extend(role.has_conditions().then(|| warning.to_owned()));
         lines.extend((!role.allow_wildcard_subscriptions).then(|| advice.to_owned()));
         lines
     }

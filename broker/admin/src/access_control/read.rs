@@ -102,7 +102,7 @@ impl View {
     }
 
     /// The roles and defaults for a stored username. The caller checks whether it can connect.
-    pub(crate) fn effective(&self, username: Option<&str>) -> EffectiveRights {
+    pub(crate) fn effective(&self, username: Option<&str>, client_id: &str) -> EffectiveRights {
         let anonymous = realm::qualify_username("", None);
         let (mut left, mut more) = (EFFECTIVE_ACLS_MAX, false);
         let one = |role: Role| {
@@ -119,7 +119,7 @@ impl View {
                 acls,
             }
         };
-        let roles = self.policy.roles_of(username.unwrap_or(&anonymous));
+        let roles = self.policy.roles_of(username.unwrap_or(&anonymous), client_id);
         let roles = roles.into_iter().map(one).collect();
         let settings = self.policy.settings();
         let own = realm::split(username).realm.and_then(|realm| settings.realms.get(realm));

@@ -26,7 +26,8 @@ pub(super) fn user_filters(
 ) -> (Filters, Filters) {
     let client = policy.client(name);
     let names = stored.iter().map(|one| &**one).chain(client.map(|_| name));
-    let held: Vec<Role> = names.flat_map(|one| policy.roles_of(one)).collect();
+    let held: Vec<Role> =
+        names.flat_map(|one| policy.roles_of(one, session_ids.first().unwrap_or(&""))).collect();
     // A user who was deleted earlier may have had any role.
     let is_known = client.is_some() || !stored.is_empty();
     let roles: Vec<&Role> = if is_known { held.iter().collect() } else { policy.roles().collect() };
@@ -121,7 +122,13 @@ mod tests {
     /// The own and the uncertain filters of a user with these rules.
     fn topics(name: &str, rules: &str) -> [String; 2] {
         let acl_type = AclType::SubscribePattern;
-        let acl = |topic: &str| Acl { acl_type, topic: topic.into(), priority: 0, allow: true };
+        let acl = |topic: &str| Acl {
+            acl_type,
+            topic: topic.into(),
+            priority: 0,
+            allow: true,
+            conditions: None,
+        };
         let role = Role { acls: rules.split(' ').map(acl).collect(), ..Role::new("all") };
         let users = [("ann", "phone tv-1"), ("bob", "tv*"), ("#", "x"), ("ann/a", "x")];
         let clients = users.map(|(name, ids)| {

@@ -129,6 +129,7 @@ fn client_facts(client: &Client) -> Vec<String> {
         (client.disabled, "disabled"),
         (client.password.is_some(), "password"),
         (client.scram.is_some(), "SCRAM"),
+        (client.previous_password.is_some(), "previous password"),
         (client.certificate, "certificate"),
         (client.pinned_key.is_some(), "pinned key"),
     ];
@@ -268,7 +269,13 @@ mod tests {
 
     fn role(topics: &[&str]) -> Record {
         let acl_type = AclType::PublishClientSend;
-        let acl = |topic: &&str| Acl { acl_type, topic: (*topic).into(), priority: 0, allow: true };
+        let acl = |topic: &&str| Acl {
+            acl_type,
+            topic: (*topic).into(),
+            priority: 0,
+            allow: true,
+            conditions: None,
+        };
         Record::Role(Role { acls: topics.iter().map(acl).collect(), ..Role::new("pumps") })
     }
 

@@ -174,6 +174,9 @@ impl<E: Environment> Records<E> {
         if upserts.iter().any(Record::has_emqx_hash) {
             RecordsError::require_feature(Feature::EmqxHashes, self.feature_level())?;
         }
+        if upserts.iter().any(Record::needs_level_10) {
+            RecordsError::require_feature(Feature::ConditionalAccess, self.feature_level())?;
+        }
         match upserts.iter().any(|it| matches!(it, Record::Role(role) if role.has_replay_acl())) {
             true => RecordsError::require_feature(Feature::ReplayRights, self.feature_level()),
             false => Ok(()),

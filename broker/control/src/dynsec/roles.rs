@@ -105,5 +105,11 @@ fn parse_acl(object: &Map<String, Value>) -> Result<Acl, Failure> {
     let acl_type = AclType::parse(required("acltype")?).ok_or("Unknown acltype")?;
     let topic = check_mqtt_text(required("topic")?, "Topic")?.to_owned();
     validate_filter(&topic).map_err(|_| "Invalid ACL topic")?;
-    Ok(Acl { acl_type, topic, priority: priority(object, 0), allow: allows(object) })
+    Ok(Acl {
+        acl_type,
+        topic,
+        priority: priority(object, 0),
+        allow: allows(object),
+        conditions: None,
+    })
 }

@@ -132,6 +132,8 @@ pub enum Feature {
     LateRetainedCopies,
     /// Broadcasts and bulk cleanups advance in batches of half the size, so publishers wait less.
     ShortBatches,
+    /// Records may have ACL conditions, client selectors and previous passwords.
+    ConditionalAccess,
 }
 
 impl Feature {
@@ -180,6 +182,7 @@ impl Feature {
             | Self::ReliableLinks
             | Self::FleetRounds
             | Self::LateRetainedCopies
+            | Self::ConditionalAccess
             | Self::ShortBatches => 10,
         }
     }

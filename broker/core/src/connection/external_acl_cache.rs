@@ -121,7 +121,12 @@ impl TopicAuthCache {
     ) -> Option<bool> {
         let Access { action, topic, qos, retain } = access;
         if let Some(grants) = &self.grants {
-            return Some(grants.allow(client, action, topic));
+            return Some(grants.allow(
+                client,
+                action,
+                topic,
+                broker_policy::record::flags(qos, retain),
+            ));
         }
         let (_, decisions) =
             self.decisions.iter().find(|(key, _)| *key == (action, qos, retain))?;

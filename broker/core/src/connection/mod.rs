@@ -5,6 +5,7 @@ mod blocked_output;
 mod external_acl_cache;
 mod flow;
 mod hook_state;
+mod identity;
 mod inbound_alias;
 mod member_window;
 mod origin;
@@ -23,6 +24,7 @@ pub(crate) use external_acl_cache::{Access, TopicAuthCache};
 pub use external_acl_cache::{TopicAuthRequest, TopicDecision};
 pub(crate) use flow::Flow;
 pub(crate) use hook_state::{HeldDelivery, HookState};
+pub(crate) use identity::Identity;
 pub(crate) use inbound_alias::TopicAliases;
 pub(crate) use member_window::{MemberWindow, WINDOW_MIN};
 pub use origin::{AuthMethod, ConnectionOrigin};
@@ -69,13 +71,6 @@ pub(crate) struct PendingConnect {
     pub(crate) awaits_hooks: bool,
     /// Authentication Data for CONNACK, after an exchange.
     pub(crate) authentication_data: Option<Box<[u8]>>,
-}
-
-/// A client's authenticated identity.
-#[derive(Debug, Clone)]
-pub(crate) struct Identity {
-    pub(crate) username: Option<Arc<str>>,
-    pub(crate) auth_method: AuthMethod,
 }
 
 type Client<'a> = (&'a ClientId, Option<&'a Identity>);

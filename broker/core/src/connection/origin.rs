@@ -24,6 +24,10 @@ pub enum AuthMethod {
     Password,
     /// An enhanced authentication exchange based on the password.
     Exchange,
+    /// [`Self::Password`] with the password that a rotation replaces.
+    PreviousPassword,
+    /// [`Self::Exchange`] with that password.
+    PreviousExchange,
     /// A client certificate.
     Certificate,
     /// A password or token verified by an identity provider.

@@ -10,9 +10,9 @@ use super::events::Attempt;
 use super::{Claim, ClaimOutcome, Engine};
 use crate::codec::ReasonCode;
 use crate::connection::{Identity, PendingConnect, Stage, slot_of};
+use crate::engine::Effect;
 use crate::engine::reason::Fault;
 use crate::engine::subscribe::Waiting;
-use crate::engine::{AuthMethod, Effect};
 use crate::session::{
     DurableView, InFlight, InboundQoS2, LazyBox, Queue, Session, SessionSlot, SessionState,
     Sessions, Since, Subscription,
@@ -85,7 +85,7 @@ impl Engine {
             return;
         };
         self.take_over_session(now, &client_id, true);
-        let identity = Identity { username: state.username.clone(), auth_method: AuthMethod::None };
+        let identity = Identity::unproved(state.username.clone());
         let slot = self.insert_session(client_id, claim, identity, Some(state), None);
         if let Some(session) = self.sessions.get_mut(slot) {
             let seconds = session.expiry_seconds;

@@ -155,7 +155,7 @@ impl Engine {
                 return;
             }
         };
-        let identity = Identity { username, auth_method };
+        let identity = Identity::new(username, auth_method, &pending.policy);
         let is_current = Arc::ptr_eq(&pending.policy, &self.policy);
         if !is_current
             && let Err(reason_code) =
@@ -363,7 +363,7 @@ const fn has_no_return_code(reason_code: ReasonCode) -> bool {
 }
 
 /// Checks that a login accepted under an earlier policy is valid under the current one.
-pub(super) fn recheck_login(
+pub(crate) fn recheck_login(
     current: &Policy,
     earlier: &Policy,
     identity: &Identity,
@@ -374,12 +374,6 @@ pub(super) fn recheck_login(
     let Some(username) = username else { return Ok(()) };
     let (now, before) = (current.client(username), earlier.client(username));
     let holds = match (identity.auth_method, now) {
-        (AuthMethod::Password, now) => {
-            now.is_some() && before.map(|before| &before.password) == now.map(|now| &now.password)
-        }
-        (AuthMethod::Exchange, now) => {
-            now.is_some() && before.map(|before| &before.scram) == now.map(|now| &now.scram)
-        }
         (AuthMethod::Certificate, Some(now)) => {
             let pinned = before.and_then(|before| before.pinned_key.as_ref());
             // A later cut-off date means that another user now has this name.
@@ -390,6 +384,9 @@ pub(super) fn recheck_login(
         }
         // A guest or an external user that the policy allows.
         (AuthMethod::Certificate | AuthMethod::Source | AuthMethod::None, _) => true,
+        (_, now) => now.is_some_and(|now| {
+            before.is_some_and(|it| std::ptr::eq(it, now)) || identity.has_valid_password(now)
+        }),
     };
     if holds { Ok(()) } else { Err(ReasonCode::NotAuthorized) }
 }

@@ -199,6 +199,9 @@ impl Delays<'_> {
         if !may_delay(&session.authorizer, seconds, &Publish { topic, ..*publish }) {
             return Err(ReasonCode::NotAuthorized);
         }
+        if let Some(watch) = self.sessions.watch.upgrade() {
+            session.show_publish(&watch, &Publish { topic, ..*publish }, Some(seconds));
+        }
         let message = Message::new(&Publish { topic, ..*publish }, expiry(now, publish))
             .map_err(|_| ReasonCode::TopicNameInvalid)?;
         if self.durable.get().is_some() && publish.qos != QoS::AtMostOnce {

@@ -304,6 +304,8 @@ pub enum ExchangeOutcome {
     },
     /// Authentication succeeded.
     Proved {
+        /// Whether it knows the password that a rotation replaces.
+        is_previous: bool,
         /// The authenticated user.
         username: Arc<str>,
         /// Authentication Data for the client.

@@ -29,8 +29,9 @@ pub(super) fn check_auth_method(connect: &Connect<'_>, takes_any: bool) -> Resul
 }
 
 /// An external user has no credential in the policy.
-fn auth_method_for(username: &str) -> AuthMethod {
-    realm::split(Some(username)).provider.map_or(AuthMethod::Exchange, |_| AuthMethod::Source)
+fn auth_method_for(username: &str, is_previous: bool) -> AuthMethod {
+    let own = if is_previous { AuthMethod::PreviousExchange } else { AuthMethod::Exchange };
+    realm::split(Some(username)).provider.map_or(own, |_| AuthMethod::Source)
 }
 
 impl Engine {
@@ -72,14 +73,14 @@ impl Engine {
                 self.send_auth(now, connection, ReasonCode::ContinueAuthentication, &data);
                 self.try_resume(now, connection);
             }
-            ExchangeOutcome::Proved { username, data } if is_open => {
-                self.finish_reauth(now, connection, &username, &data);
+            ExchangeOutcome::Proved { username, data, is_previous } if is_open => {
+                self.finish_reauth(now, connection, (&username, is_previous), &data);
             }
-            ExchangeOutcome::Proved { username, data } => {
+            ExchangeOutcome::Proved { username, data, is_previous } => {
                 if let Stage::Authenticating(pending) = &mut state.stage {
                     pending.authentication_data = Some(data);
                 }
-                let proof = auth_method_for(&username);
+                let proof = auth_method_for(&username, is_previous);
                 let outcome = AuthOutcome::Accepted { username: Some(username), proof };
                 self.on_authenticated(now, connection, outcome);
             }
@@ -93,15 +94,19 @@ impl Engine {
     }
 
     /// Completes re-authentication, which must not change the user.
-    fn finish_reauth(&mut self, now: Millis, id: ConnectionId, username: &str, data: &[u8]) {
+    fn finish_reauth(
+        &mut self,
+        now: Millis,
+        id: ConnectionId,
+        (username, is_previous): (&str, bool),
+        data: &[u8],
+    ) {
         let connection = self.connections.get(id);
         let Some(exchange) = connection.and_then(|state| state.exchange.as_deref()) else { return };
         let slot = connection.and_then(|state| state.session);
         let Some(session) = slot.and_then(|slot| self.sessions.get_mut(slot)) else { return };
-        let identity = Identity {
-            username: session.identity.username.clone(),
-            auth_method: auth_method_for(username),
-        };
+        let method = auth_method_for(username, is_previous);
+        let identity = Identity::new(session.identity.username.clone(), method, &exchange.policy);
         let is_same = identity.username.as_deref() == Some(username);
         if !is_same
             || recheck_login(&self.policy, &exchange.policy, &identity, &session.client_id).is_err()

@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use broker_config::Limits;
 use broker_policy::external_user::LoginEnd;
+use broker_policy::preview::PublishWatch;
 use broker_policy::{Digest, Policy};
 
 use super::Engine;
@@ -14,6 +15,7 @@ use super::close::WillAction;
 use super::connect::recheck_login;
 use super::reason::Fault;
 use crate::codec::ReasonCode;
+use crate::codec::packet::Publish;
 use crate::incremental_scan::{BATCH_BUDGET, Scan};
 use crate::session::{Orphan, Session, SessionSlot};
 use crate::state::credential_digest;
@@ -21,6 +23,16 @@ use crate::types::{ConnectionId, Millis};
 
 /// Sessions that still need a recheck, with their serial numbers.
 pub(super) type Unchecked = Vec<(SessionSlot, u32)>;
+
+/// Why the driver disconnects a client.
+#[derive(Debug, Clone, Copy)]
+pub enum DriverCause {
+    /// Its `authorise` hook has failed. Its login stays valid, so its will is published, and the
+    /// reason code invites a retry.
+    HookFailure,
+    /// Its certificate is revoked (0x98). Its will is dropped.
+    Revoked,
+}
 
 impl Engine {
     /// Disconnects an external user. The session is kept for the next login.
@@ -36,16 +48,22 @@ impl Engine {
         self.close(now, connection, Some(Fault::Login(end)), will);
     }
 
-    /// Disconnects a client whose `authorise` hook has failed. Its login stays valid, so its will
-    /// is published, and the reason code invites a retry.
-    pub fn disconnect_on_hook_failure(&mut self, now: Millis, connection: ConnectionId) {
-        let fault = Fault::Code(ReasonCode::ImplementationSpecificError);
-        self.close(now, connection, Some(fault), WillAction::Published);
+    /// Disconnects a client for a cause that only the driver knows.
+    pub fn disconnect_for(&mut self, now: Millis, connection: ConnectionId, cause: DriverCause) {
+        let (fault, will) = match cause {
+            DriverCause::HookFailure => {
+                (Fault::Code(ReasonCode::ImplementationSpecificError), WillAction::Published)
+            }
+            DriverCause::Revoked => (Fault::Revoked, WillAction::Dropped),
+        };
+        self.close(now, connection, Some(fault), will);
     }
 
-    /// Disconnects a client with a revoked certificate (0x98), and drops its will.
-    pub fn disconnect_revoked(&mut self, now: Millis, connection: ConnectionId) {
-        self.close(now, connection, Some(Fault::Revoked), WillAction::Dropped);
+    /// Shows each authorised publish to `watch`, until that is dropped.
+    pub fn watch_publishers(&mut self, watch: &Arc<PublishWatch>) {
+        self.sessions.watch = Arc::downgrade(watch);
+        // Routes cache publish permissions, which bypasses the watch.
+        self.router.invalidate_routes();
     }
 
     /// Applies a new policy and rechecks the affected sessions.
@@ -178,6 +196,17 @@ impl Engine {
 }
 
 impl Session {
+    #[cold]
+    pub(super) fn show_publish(
+        &self,
+        watch: &PublishWatch,
+        publish: &Publish<'_>,
+        delay: Option<u32>,
+    ) {
+        let client = (self.identity.username.as_ref(), self.client_id.to_shared());
+        watch.observe(client, (publish.topic, publish.qos, publish.retain), delay);
+    }
+
     pub(super) fn is_admitted_by(&self, policy: &Policy) -> bool {
         policy.admits(self.identity.username.as_deref(), self.client_id.as_str()).is_ok()
     }

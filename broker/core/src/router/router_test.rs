@@ -8,7 +8,6 @@ use proptest::prelude::*;
 
 use super::*;
 use crate::codec::packet::SubscriptionOptions;
-use crate::connection::AuthMethod;
 use crate::connection::Identity;
 use crate::session::{LazyBox, Session, Since};
 use crate::topic::matches;
@@ -30,7 +29,7 @@ pub(super) fn sessions(count: usize) -> Sessions {
             client_id,
             serial: sessions.next_serial(),
             claim: Claim::default(),
-            identity: Identity { username, auth_method: AuthMethod::None },
+            identity: Identity::unproved(username),
             connection: None,
             connected_at: Since::UNKNOWN,
             drops: LazyBox::default(),

@@ -31,6 +31,8 @@ pub(crate) struct Sessions {
     /// The teams with a quota.
     teams: BTreeMap<TeamId, Arc<TeamAccount>>,
     pub(crate) subscriptions: SubscriptionAccount,
+    /// The preview that checks their messages, while it lasts.
+    pub(crate) watch: std::sync::Weak<broker_policy::preview::PublishWatch>,
 }
 
 impl Sessions {

@@ -112,6 +112,9 @@ pub struct DeviceQuery {
     pub not_seen_for_seconds: u64,
     /// Only devices with a refusal that no later connection has made obsolete.
     pub only_refused: bool,
+    /// Only devices that have not logged in with the new password of their user's rotation.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub only_previous_password: bool,
     /// The `next` value of the previous page.
     pub after: Option<String>,
     /// Maximum number of devices: 1 to 1,000, default 100.

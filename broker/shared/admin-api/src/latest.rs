@@ -130,3 +130,35 @@ impl From<crate::BrokerStatus> for BrokerStatus {
         }
     }
 }
+
+/// A read-only authorisation check against the active policy.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+#[non_exhaustive]
+pub struct AccessRequest {
+    /// The user; `null` for an anonymous client.
+    pub username: Option<String>,
+    /// The client ID, substituted for `%c`.
+    pub client_id: String,
+    /// The action.
+    pub action: crate::AccessAction,
+    /// The Topic Name or Topic Filter.
+    pub topic: String,
+    /// Assumes that this identity provider accepts the user with these groups. If omitted, the
+    /// broker looks the user up.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub assume: Option<crate::OutsideIdentity>,
+    /// The QoS of the message or subscription. If omitted, any QoS that is allowed counts.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub qos: Option<u8>,
+    /// The RETAIN flag of the message. If omitted, either value counts.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub retain: Option<bool>,
+}
+
+impl From<crate::AccessRequest> for AccessRequest {
+    fn from(released: crate::AccessRequest) -> Self {
+        let crate::AccessRequest { username, client_id, action, topic, assume } = released;
+        Self { username, client_id, action, topic, assume, qos: None, retain: None }
+    }
+}

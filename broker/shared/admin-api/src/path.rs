@@ -18,6 +18,8 @@ pub const POLICY_BUCKETS: &str = "/v1/policy/buckets";
 pub const POLICY_CHANGES: &str = "/v1/policy/changes";
 /// `POST` a list of record keys: the owner and origin of each that the operator does not own.
 pub const POLICY_OWNERS: &str = "/v1/policy/owners";
+/// `POST` a change of records: its effects on this broker's sessions. Nothing is applied.
+pub const POLICY_PREVIEW: &str = "/v1/policy/preview";
 /// `POST` a list of record keys: the matching rule, sink, bridge, schema, extension and module
 /// chunk records.
 pub const POLICY_RECORDS: &str = "/v1/policy/records";

@@ -149,6 +149,10 @@ fn event_fields(event: Event, sample: &Message) -> serde_json::Result<Vec<u8>> {
     for (name, value) in extra_event_fields(event, sample).as_object().into_iter().flatten() {
         fields.entry(name).or_insert_with(|| value.clone());
     }
+    let dummies = json!({"sockname": "127.0.0.1:8883", "conn_props": {}, "from_clientid": "test", "from_username": "test"});
+    for name in event.fields().filter(|name| !dummies[name].is_null()) {
+        fields.entry(name).or_insert_with(|| dummies[name].clone());
+    }
     serde_json::to_vec(&fields)
 }
 

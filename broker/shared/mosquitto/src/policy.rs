@@ -99,9 +99,13 @@ fn allow_replay(read: &mut ParsedPolicy) {
     });
     let topic = "#".to_owned();
     match unbound {
-        Some(role) => {
-            role.acls.push(Acl { acl_type: AclType::Replay, topic, priority: 0, allow: true })
-        }
+        Some(role) => role.acls.push(Acl {
+            acl_type: AclType::Replay,
+            topic,
+            priority: 0,
+            allow: true,
+            conditions: None,
+        }),
         None => {
             let message = "policy.allow_replay has no effect, because ACLs apply to every client; \
                 add `topic replay FILTER` to the ACL file, or an ACL of type replay";
@@ -270,7 +274,13 @@ fn full_access_role() -> Role {
     let mut role = Role::new(EVERYTHING_ROLE);
     for topic in ["#", "$SYS/#"] {
         for acl_type in [AclType::PublishClientSend, AclType::PublishClientReceive] {
-            role.acls.push(Acl { acl_type, topic: topic.to_owned(), priority: 0, allow: true });
+            role.acls.push(Acl {
+                acl_type,
+                topic: topic.to_owned(),
+                priority: 0,
+                allow: true,
+                conditions: None,
+            });
         }
     }
     role
@@ -294,7 +304,7 @@ pub(crate) fn role(name: String, rules: &[AclRule]) -> Role {
         ];
         for (_, acl_type) in types.into_iter().filter(|(is_match, _)| *is_match) {
             let (topic, priority) = (rule.topic.clone(), i32::from(is_denial));
-            role.acls.push(Acl { acl_type, topic, priority, allow: !is_denial });
+            role.acls.push(Acl { acl_type, topic, priority, allow: !is_denial, conditions: None });
         }
     }
     role

@@ -94,7 +94,7 @@ pub(crate) fn corrected_denial(acl: &Acl, names: Substitution) -> Option<Acl> {
     let topic = map_levels(&widen_placeholders(&translate_placeholders(&acl.topic)), |level| {
         if has_placeholder(level) && !has_percent(level, "uc") { "+" } else { level }
     });
-    Some(Acl { acl_type: acl.acl_type.as_pattern(), topic, ..*acl })
+    Some(Acl { acl_type: acl.acl_type.as_pattern(), topic, ..acl.clone() })
 }
 
 fn map_levels(topic: &str, map: fn(&str) -> &str) -> String {

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use rpds::{HashTrieMapSync, RedBlackTreeMapSync, RedBlackTreeSetSync};
 
+use crate::client_selector::Selectors;
 use crate::record::{DefaultAccess, Group, Record, RecordKey, RoleAssignment, Settings};
 use crate::record_set::{Catalogue, Entry};
 use crate::scram::ScramCost;
@@ -36,6 +37,7 @@ pub(crate) struct Indexes {
     references: RedBlackTreeSetSync<(RecordKey, RecordKey)>,
     /// The number of SCRAM credentials of each cost.
     scram_costs: RedBlackTreeMapSync<ScramCost, usize>,
+    pub(crate) selectors: Selectors,
     acls: usize,
 }
 
@@ -74,7 +76,10 @@ impl Indexes {
                 let groups = client.groups.iter().map(|group| RecordKey::group(&group.name));
                 (&mut self.clients, client.roles.iter().map(role).chain(groups).collect())
             }
-            Record::Group(group) => (&mut self.groups, group.roles.iter().map(role).collect()),
+            Record::Group(group) => {
+                self.selectors.set(&group.name, is_added);
+                (&mut self.groups, group.roles.iter().map(role).collect())
+            }
             Record::Role(role) => {
                 self.acls = counted(self.acls, role.acls.len());
                 (&mut self.roles, Vec::new())

@@ -47,8 +47,13 @@ fn record() -> impl Strategy<Value = Record> {
             ..Group::default()
         }),
         2 => {
-            let acl =
-                Acl { acl_type: AclType::PublishClientSend, topic: text, priority: 0, allow: true };
+            let acl = Acl {
+                acl_type: AclType::PublishClientSend,
+                topic: text,
+                priority: 0,
+                allow: true,
+                conditions: None,
+            };
             Record::Role(Role { acls: vec![acl], ..Role::new(name) })
         }
         _ => other("client-x", &name, &format!("{text:?}")),

@@ -108,6 +108,12 @@ fn hash_client(hasher: &mut FieldHasher, client: &Client) {
     if let Some(key) = &client.pinned_key {
         hasher.field(24, key.as_bytes());
     }
+    if let Some(previous) = &client.previous_password {
+        hasher.text(25, previous.password.as_str());
+        hasher.text(26, previous.scram.as_ref().map_or("", |it| it.as_str()));
+        hasher.number(27, Some(previous.since));
+        hasher.number(28, Some(previous.until));
+    }
 }
 
 fn hash_group(hasher: &mut FieldHasher, group: &Group) {
@@ -126,6 +132,9 @@ fn hash_role(hasher: &mut FieldHasher, role: &Role) {
         let tag = if acl.allow { 68 } else { 69 };
         hasher.field(tag, acl.acl_type.as_str().as_bytes());
         hasher.named(tag, &acl.topic, acl.priority);
+        if let Some(conditions) = &acl.conditions {
+            hasher.field(74, &serde_json::to_vec(conditions).unwrap_or_default());
+        }
     }
     hasher.flag(70, role.substitution == Substitution::Nowhere);
     hasher.flag(71, role.substitution == Substitution::Anywhere);

@@ -185,6 +185,7 @@ impl ExternalUser {
             topic: topic.to_owned(),
             priority: 0,
             allow: true,
+            conditions: None,
         });
         Role {
             acls: acls.collect(),

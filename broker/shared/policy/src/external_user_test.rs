@@ -20,7 +20,13 @@ fn said(groups: &[&str]) -> ExternalUser {
 
 /// A group with one rule about publishing.
 fn group(name: &str, priority: i32, topic: &str, allow: bool) -> [Record; 2] {
-    let acl = Acl { acl_type: AclType::PublishClientSend, topic: topic.into(), priority: 0, allow };
+    let acl = Acl {
+        acl_type: AclType::PublishClientSend,
+        topic: topic.into(),
+        priority: 0,
+        allow,
+        conditions: None,
+    };
     let roles = vec![RoleAssignment::with_priority(name, priority)];
     [
         Record::Role(Role { acls: vec![acl], ..Role::new(name) }),
@@ -183,8 +189,13 @@ fn a_provider_is_queried_for_access_that_no_rule_allows_and_for_the_will_topic()
 fn neither_default_access_nor_a_missing_acl_file_overrides_a_provider() {
     let mut open = Settings::default();
     open.default_access.publish_client_send = true;
-    let all =
-        Acl { acl_type: AclType::PublishClientSend, topic: "#".into(), priority: 0, allow: true };
+    let all = Acl {
+        acl_type: AclType::PublishClientSend,
+        topic: "#".into(),
+        priority: 0,
+        allow: true,
+        conditions: None,
+    };
     let role = Role { acls: vec![all], ..Role::new(crate::external_user::EVERYTHING_ROLE) };
     let roles = vec![RoleAssignment::new(&*role.name)];
     let group = Group { name: EVERYONE.into(), roles, ..Group::default() };
@@ -214,4 +225,31 @@ fn a_username_with_a_slash_is_denied_its_topics_but_not_granted_them() {
     let mut older = policy.authorizer(Some(&user), "c");
     older.emulate_below_level_9();
     assert!(older.allows(Action::Publish, "open/a/b") && !older.allows(Action::Publish, "own/a/b"));
+}
+
+#[test]
+fn a_condition_holds_for_the_will_and_the_listed_grants_of_a_provider() {
+    use mqtt_protocol::types::QoS::AtMostOnce;
+
+    use crate::record::{Conditions, Share, flags, flags_matching};
+    let policy = {
+        let mut records = group(EVERYONE, 0, "t", true);
+        let Record::Role(role) = &mut records[0] else { unreachable!() };
+        role.acls[0].conditions = Conditions::new(flags_matching([], Some(true)), Share::Any);
+        Policy::from_records(records).unwrap()
+    };
+    let ann = ExternalUser { is_asked: true, ..said(&[]) }.stored_name("ann");
+    let (client, grants) = (policy.authorizer(Some(&ann), "c"), crate::Grants::of(&said(&[])));
+    for retain in [false, true] {
+        assert_eq!(grants.allow(&client, Action::Publish, "t", flags(AtMostOnce, retain)), retain);
+    }
+    let service = crate::external_user::AuthorizationService {
+        is_first: true,
+        will: Some(("t".into(), false)),
+    };
+    let bob = ExternalUser { service: Some(service), ..said(&[]) }.stored_name("bob");
+    let client = policy.authorizer(Some(&bob), "c");
+    for retain in [false, true] {
+        assert_eq!(client.allows_flags(Action::Publish, "t", AtMostOnce, retain), retain);
+    }
 }

@@ -14,6 +14,7 @@ fn records(topic: &str, has_guests: bool) -> Vec<Record> {
         topic: topic.to_owned(),
         priority: 0,
         allow: true,
+        conditions: None,
     };
     let roles = vec![RoleAssignment::new("own")];
     let group = has_guests.then(|| "all".to_owned());

@@ -137,6 +137,7 @@ mod tests {
             topic: topic.into(),
             priority: 0,
             allow: true,
+            conditions: None,
         };
         Record::Role(Role { acls: vec![acl], ..Role::new(name) })
     }

@@ -24,6 +24,7 @@ fn record() -> impl Strategy<Value = Record> {
                 topic: format!("t/{number}"),
                 priority: number.into(),
                 allow,
+                conditions: None,
             };
             let acls = (0..variant).map(acl).collect();
             Record::Role(Role { acls, ..Role::new(format!("r{name}")) })
@@ -258,6 +259,7 @@ fn large_records_are_split_into_changes_within_the_brokers_size_limit() {
         topic: format!("{}/{n}", "t".repeat(1_000)),
         priority: 0,
         allow: true,
+        conditions: None,
     };
     let role = |name: usize| {
         let acls = (0..200).map(acl).collect();

@@ -14,6 +14,7 @@ fn policy(acls: impl IntoIterator<Item = (AclType, &'static str, bool)>) -> Poli
         topic: topic.to_owned(),
         priority: 0,
         allow,
+        conditions: None,
     });
     let roles = vec![RoleAssignment::new("r")];
     Policy::from_records([

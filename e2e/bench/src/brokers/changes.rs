@@ -24,6 +24,7 @@ impl Brokers {
             topic: "#".into(),
             priority: 0,
             allow: true,
+            conditions: None,
         });
         let change = before.change(vec![Record::Role(role)], Vec::new())?;
         accepted(&self.nodes[0], path::POLICY_CHANGES, &serde_json::to_string(&change)?)?;

@@ -278,7 +278,13 @@ fn policy(login: &Login) -> Result<Policy> {
         (AclType::UnsubscribePattern, "#"),
         (AclType::UnsubscribePattern, "$share/+/#"),
     ]
-    .map(|(acl_type, topic)| Acl { acl_type, topic: topic.to_owned(), priority: 0, allow: true })
+    .map(|(acl_type, topic)| Acl {
+        acl_type,
+        topic: topic.to_owned(),
+        priority: 0,
+        allow: true,
+        conditions: None,
+    })
     .to_vec();
     let client = Client {
         username: login.username.clone(),

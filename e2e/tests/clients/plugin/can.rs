@@ -1,4 +1,4 @@
-//! Compares `can` with the reference authoriser, as the broker's process tests do for the broker.
+//! Compares `can` and `can -f` with the reference authoriser, as the broker's process tests do for the broker.
 
 use anyhow::{Context as _, Result};
 use serde_json::json;
@@ -36,9 +36,11 @@ fn can_gives_every_spelling_of_a_topic_the_decision_of_the_reference_authoriser(
                 _ => random.subscription("g"),
             };
             let status = i32::from(!reference.allows_spelling(action, "", &text));
-            Ctl(up.state.clone())
-                .says(&format!("can ann {action} {text}"), status, &[])
-                .context(all.clone())?;
+            for source in ["", " -f manifests"] {
+                Ctl(up.state.clone())
+                    .says(&format!("can ann {action} {text}{source}"), status, &[])
+                    .context(all.clone())?;
+            }
         }
     }
     Ok(())

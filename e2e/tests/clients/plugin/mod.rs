@@ -1,5 +1,6 @@
 //! Tests `mqtt-operator ctl` and `kubectl-mqtt` against real brokers.
 
+mod access_as_code;
 mod can;
 pub(crate) mod canary;
 mod clients;

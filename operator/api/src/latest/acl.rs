@@ -59,6 +59,36 @@ pub struct MqttAclSpec {
     /// The access rules.
     #[schemars(length(min = 1, max = 64))]
     pub rules: Vec<AclRule>,
+    /// Restricts the rules for Publish and Subscribe to some messages and subscriptions.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub when: Option<AclConditions>,
+}
+
+/// Conditions that a message or subscription must all meet for a rule to match it.
+#[derive(
+    JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord,
+)]
+#[schemars(extend("x-kubernetes-validations" = [
+    {"rule": "!has(self.shareName) || !has(self.shared) || self.shared",
+     "message": "shareName matches only shared subscriptions: remove it, or shared: false"},
+]))]
+#[serde(rename_all = "camelCase", default)]
+#[non_exhaustive]
+pub struct AclConditions {
+    /// The QoS of the message, or the requested QoS of the subscription, is one of these.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 3), inner(range(min = 0, max = 2)))]
+    pub qos: Option<Vec<u8>>,
+    /// The message has this RETAIN flag.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub retain: Option<bool>,
+    /// The subscription is shared, or is not.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub shared: Option<bool>,
+    /// The subscription is shared, and has this share name.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(schema_with = "schema::bounded::<256>")]
+    pub share_name: Option<String>,
 }
 
 impl MqttAclSpec {
@@ -70,7 +100,7 @@ impl MqttAclSpec {
         priority: i32,
         rules: Vec<AclRule>,
     ) -> Self {
-        Self { cluster_ref, subjects, priority, rules }
+        Self { cluster_ref, subjects, priority, rules, when: None }
     }
 }
 
@@ -80,12 +110,14 @@ impl AccessObject for MqttAcl {
     }
 }
 
-/// A subject of an MqttAcl. Set exactly one field, or `serviceAccount` with `namespace`.
+/// A subject of an MqttAcl. Set exactly one field, `serviceAccount` with `namespace`, or any of `clientID`,
+/// `clientIDPattern` and `usernamePattern`.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq, Eq)]
 #[schemars(extend("x-kubernetes-validations" = [
     {"rule": "(has(self.users) ? 1 : 0) + (has(self.user) ? 1 : 0) + (has(self.group) ? 1 : 0) + \
-         (has(self.serviceAccount) || has(self.__namespace__) ? 1 : 0) + (has(self.anonymous) ? 1 : 0) == 1",
-     "message": "a subject requires exactly one of users, user, group, serviceAccount and anonymous, or a namespace with an optional serviceAccount: use a separate entry for each"},
+         (has(self.serviceAccount) || has(self.__namespace__) ? 1 : 0) + (has(self.anonymous) ? 1 : 0) + \
+         (has(self.clientID) || has(self.clientIDPattern) || has(self.usernamePattern) ? 1 : 0) == 1",
+     "message": "a subject requires exactly one of users, user, group, serviceAccount and anonymous, a namespace with an optional serviceAccount, or any of clientID, clientIDPattern and usernamePattern: use a separate entry for each"},
     {"rule": "!has(self.anonymous) || self.anonymous",
      "message": "anonymous must be true: remove the entry to exclude anonymous clients"},
 ]))]
@@ -117,6 +149,20 @@ pub struct Subject {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "schema::namespace")]
     pub namespace: Option<String>,
+    /// Clients with this client ID, or with this prefix if it ends with `*`, whoever their user is.
+    /// Clients choose their own IDs.
+    #[serde(rename = "clientID", skip_serializing_if = "Option::is_none")]
+    #[schemars(schema_with = "schema::bounded::<256>")]
+    pub client_id: Option<String>,
+    /// Clients whose client ID contains a match of this regular expression.
+    #[serde(rename = "clientIDPattern", skip_serializing_if = "Option::is_none")]
+    #[schemars(schema_with = "schema::bounded::<256>")]
+    pub client_id_pattern: Option<String>,
+    /// MqttUsers and external users whose username contains a match of this regular expression, such
+    /// as `^app-`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(schema_with = "schema::bounded::<256>")]
+    pub username_pattern: Option<String>,
 }
 
 impl Subject {
@@ -136,6 +182,14 @@ impl Subject {
     #[must_use]
     pub fn group(name: &str) -> Self {
         Self { group: Some(name.to_owned()), ..Self::default() }
+    }
+
+    /// Whether it selects clients by client ID or username when they connect.
+    #[must_use]
+    pub const fn selects_clients(&self) -> bool {
+        self.client_id.is_some()
+            || self.client_id_pattern.is_some()
+            || self.username_pattern.is_some()
     }
 
     /// Clients without credentials.

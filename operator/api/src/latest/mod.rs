@@ -21,7 +21,7 @@ mod stream;
 mod teams;
 mod user;
 
-pub use acl::{MqttAcl, MqttAclSpec, Subject};
+pub use acl::{AclConditions, MqttAcl, MqttAclSpec, Subject};
 pub use authentication::{
     CertificateField, CertificateIdentity, CertificateSource, IdentitySource,
 };
@@ -40,4 +40,4 @@ pub use sessions::{SessionWhenFull, Sessions};
 pub use sink::{HttpSink, LineFormat, MqttSink, MqttSinkSpec};
 pub use stream::{Group, MqttStream, MqttStreamSpec};
 pub use teams::{AccessObject, AllowedNamespace, ClusterRef, ServiceAccounts};
-pub use user::{MqttUser, MqttUserSpec};
+pub use user::{MqttUser, MqttUserSpec, PasswordRotation};

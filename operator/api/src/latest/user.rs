@@ -1,5 +1,6 @@
 //! `MqttUser` and its spec. Pure.
 
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube::{CustomResource, ResourceExt};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -48,6 +49,8 @@ use crate::user::{Authentication, MqttUserStatus, Quotas};
 #[schemars(extend("x-kubernetes-validations" = [
     {"rule": "!has(self.username) || !has(self.authentication.x509) || self.username.size() <= 64",
      "message": "username must have at most 64 characters with x509: it is the certificate's common name"},
+    {"rule": "!has(self.passwordRotation) || !has(self.authentication.x509)",
+     "message": "passwordRotation is for users with a password: remove it"},
 ]))]
 #[serde(rename_all = "camelCase")]
 #[non_exhaustive]
@@ -78,6 +81,24 @@ pub struct MqttUserSpec {
     /// sessions, credentials and ACLs are kept.
     #[serde(default)]
     pub suspended: bool,
+    /// Replaces the password, and keeps the previous one valid for a time.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub password_rotation: Option<PasswordRotation>,
+}
+
+/// A password rotation. Removing it changes neither the passwords nor the deadline.
+#[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
+#[serde(rename_all = "camelCase")]
+#[non_exhaustive]
+pub struct PasswordRotation {
+    /// Increase it to start a rotation. The current password becomes the previous one, and a
+    /// generated password is replaced.
+    #[schemars(range(min = 1))]
+    pub revision: u32,
+    /// When the previous password stops working, such as `2030-01-31T00:00:00Z`. A time in the past
+    /// ends the overlap at once.
+    #[schemars(extend("maxLength" = 64))]
+    pub overlap_until: Time,
 }
 
 impl MqttUserSpec {

@@ -123,3 +123,4 @@
 - {kind: MqttStream, metadata: {name: a}, spec: {clusterRef: {name: fleet}, topics: ["line/#"], retention: {age: 168h, bytes: 10Gi}, whenFull: DropOldest, groups: [{name: a}, {name: b, start: "2026-12-01T08:00:00Z", ackTimeout: 24h, triesMax: 1}]}}
 - {kind: MqttRule, metadata: {name: past}, spec: {clusterRef: {name: fleet}, sql: s, actions: [{republish: {topic: b}}], stream: {name: a, start: -1h30m}}}
 - {kind: MqttCluster, metadata: {name: web}, spec: {version: 0.2.0, listeners: [{name: web, port: 8444, protocol: https, authentication: [x509]}, {name: plain, port: 8080, protocol: http, acknowledgePlaintext: true}]}}
+- {kind: MqttAcl, metadata: {name: conditional}, spec: {clusterRef: {name: a}, subjects: [{clientID: "pump-*", usernamePattern: "^app-"}], when: {qos: [0, 1], shareName: g}, rules: [{effect: Allow, actions: [Subscribe], topics: [a]}]}}

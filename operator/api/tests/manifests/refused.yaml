@@ -124,7 +124,7 @@
   manifest: {kind: MqttAcl, metadata: {name: l}, spec: {clusterRef: {name: a}, subjects: [{user: u}], rules: [{effect: Allow, actions: [Subscribe], topics: ["$share/g/a"]}]}}
 - says: "exactly one of users, user, group, serviceAccount and anonymous"
   manifest: {kind: MqttAcl, metadata: {name: l}, spec: {clusterRef: {name: a}, subjects: [{user: u, group: g}], rules: [{effect: Allow, actions: [Publish], topics: [a]}]}}
-- says: "or a namespace with an optional serviceAccount"
+- says: "a namespace with an optional serviceAccount"
   manifest: {kind: MqttAcl, metadata: {name: l}, spec: {clusterRef: {name: a}, subjects: [{users: {}, namespace: b}], rules: [{effect: Allow, actions: [Publish], topics: [a]}]}}
 - says: "exactly one of users, user, group, serviceAccount and anonymous"
   manifest: {kind: MqttAcl, metadata: {name: l}, spec: {clusterRef: {name: a}, subjects: [{}], rules: [{effect: Allow, actions: [Publish], topics: [a]}]}}
@@ -329,3 +329,9 @@
   manifest: {kind: MqttCluster, metadata: {name: a}, spec: {version: 0.1.0, listeners: [{name: a, port: 8883, service: {externalTrafficPolicy: Local}}]}}
 - says: "loadBalancerClass needs service.type"
   manifest: {kind: MqttCluster, metadata: {name: a}, spec: {version: 0.1.0, console: {service: {type: NodePort, loadBalancerClass: a/b}}}}
+- says: "or any of clientID, clientIDPattern and usernamePattern"
+  manifest: {kind: MqttAcl, metadata: {name: l}, spec: {clusterRef: {name: a}, subjects: [{user: u, clientID: c}], rules: [{effect: Allow, actions: [Subscribe], topics: [a]}]}}
+- says: "shareName matches only shared subscriptions"
+  manifest: {kind: MqttAcl, metadata: {name: l}, spec: {clusterRef: {name: a}, subjects: [{user: u}], when: {shared: false, shareName: g}, rules: [{effect: Allow, actions: [Subscribe], topics: [a]}]}}
+- says: "passwordRotation is for users with a password"
+  manifest: {kind: MqttUser, metadata: {name: u}, spec: {clusterRef: {name: a}, authentication: {x509: {}}, passwordRotation: {revision: 1, overlapUntil: "2030-01-01T00:00:00Z"}}}

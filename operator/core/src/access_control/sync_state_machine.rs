@@ -17,9 +17,9 @@ use crate::condition::Obstacle;
 use crate::kinds::{self, Copies, DesiredRecords, ModuleCache, Reports};
 use crate::lenient_decode::unreadable;
 use crate::policy::{
-    CompiledPolicy, Compiler, DATED_CERTIFICATES_LEVEL, EnforcedRecords, OwningCluster,
-    PolicyInput, ProblemReason, Progress, Provenances, REPLAY_LEVEL, Teams, UserCredential,
-    UserInput,
+    CONDITIONS_LEVEL, CompiledPolicy, Compiler, DATED_CERTIFICATES_LEVEL, EnforcedRecords,
+    OwningCluster, PolicyInput, Progress, Provenances, REPLAY_LEVEL, Teams, UserCredential,
+    UserInput, has_conditions,
 };
 
 /// How long status writes wait for a change to propagate, so that an edit costs one write.
@@ -63,10 +63,6 @@ pub struct Driver {
     supports_cutoffs: bool,
     /// Whether `compiled` contains certificate cut-off dates.
     has_cutoffs: bool,
-    /// Whether an MqttAcl has the action `Replay`.
-    uses_replay: bool,
-    /// The feature levels that password hashes need, and why the compiled policy lacks those hashes.
-    hash_levels: BTreeMap<u32, Option<ProblemReason>>,
     enforced: EnforcedRecords,
     /// The records of the last push, until every serving broker enforces them.
     sent: Option<RecordSet>,
@@ -99,8 +95,6 @@ impl Driver {
             with_foreign: None,
             supports_cutoffs: false,
             has_cutoffs: false,
-            uses_replay: false,
-            hash_levels: BTreeMap::new(),
             enforced: EnforcedRecords::default(),
             sent: None,
             coverage: None,
@@ -134,15 +128,24 @@ impl Driver {
             };
             users = users.into_iter().map(undated).collect();
         }
-        self.hash_levels.clear();
+        let replays = |acl: &&MqttAcl| {
+            acl.spec.rules.iter().any(|it| it.actions.contains(&RuleAction::Replay))
+        };
+        let rotates = |it: &UserInput<'_>| matches!(it.credential, UserCredential::Rotating(..));
+        let is_conditional =
+            acls.iter().any(|acl| has_conditions(acl)) || users.iter().any(rotates);
+        let levels = users.iter().map(|it| it.credential.hash_level());
+        let levels = levels.chain([
+            acls.iter().any(replays).then_some(REPLAY_LEVEL),
+            is_conditional.then_some(CONDITIONS_LEVEL),
+        ]);
+        self.compiler.levels =
+            levels.flatten().map(|it| (it, self.integrations.below_level_reason(it))).collect();
         for user in &mut users {
-            let Some(level) = user.credential.hash_level() else { continue };
-            let why = self
-                .hash_levels
-                .entry(level)
-                .or_insert_with(|| self.integrations.below_level_reason(level));
             // Such brokers would refuse the whole change, revocations included.
-            if let Some(reason) = *why {
+            if let Some(level) = user.credential.hash_level()
+                && let Some(reason) = self.compiler.levels[&level]
+            {
                 user.credential = UserCredential::HeldBack(reason, level);
             }
         }
@@ -154,11 +157,6 @@ impl Driver {
         self.compiler.has_providers = !cluster.authentication.is_empty();
         self.compiler.has_service_accounts = cluster.token_audience.is_some();
         self.compiler.teams.clone_from(&self.teams);
-        self.uses_replay = acls
-            .iter()
-            .flat_map(|acl| &acl.spec.rules)
-            .any(|rule| rule.actions.contains(&RuleAction::Replay));
-        self.compiler.holds_back_replay = self.replay_block_reason();
         let compiled = self.compiler.compile(&PolicyInput {
             namespace: &cluster.namespace,
             cluster: &cluster.name,
@@ -292,15 +290,8 @@ impl Driver {
     }
 
     fn has_level_gating_changed(&self) -> bool {
-        self.compiler.holds_back_replay != self.replay_block_reason()
-            || self
-                .hash_levels
-                .iter()
-                .any(|(level, why)| self.integrations.below_level_reason(*level) != *why)
-    }
-
-    fn replay_block_reason(&self) -> Option<ProblemReason> {
-        self.integrations.below_level_reason(REPLAY_LEVEL).filter(|_| self.uses_replay)
+        let mut levels = self.compiler.levels.iter();
+        levels.any(|(level, why)| self.integrations.below_level_reason(*level) != *why)
     }
 
     /// An external CA may have issued a certificate before its user existed, so it gets no cut-off
@@ -367,7 +358,7 @@ impl Driver {
     /// rejected by a cluster that is ready but lacks their password hashes.
     #[must_use]
     pub fn delays_first_push(&self, now: Instant) -> bool {
-        let levels = self.hash_levels.keys().copied().chain(self.revoked.required_level());
+        let levels = self.compiler.levels.keys().copied().chain(self.revoked.required_level());
         self.empty_since.is_none_or(|since| now < since + FIRST_PUSH_WAIT)
             && self.integrations.is_first_push_incomplete(levels)
     }

@@ -14,6 +14,7 @@ use broker_policy::{Acl, AclType};
 use mqtt_protocol::topic::{covers, has_wildcard};
 use operator_api::acl::{RuleAction, TopicMatch};
 
+use super::conditions::conditions_for;
 use super::rule::ValidRule;
 use super::validate_names_topics::has_placeholder_level;
 
@@ -69,7 +70,14 @@ impl Entries {
     fn push(&mut self, rule: &ValidRule<'_>, acl_type: AclType, topic: &str) {
         if self.seen.insert((acl_type, topic.to_owned())) {
             let (priority, allow) = (entry_priority(rule), rule.allows());
-            self.acls.push(Acl { acl_type, topic: topic.to_owned(), priority, allow });
+            let conditions = match acl_type {
+                AclType::PublishClientSend => conditions_for(rule.when, RuleAction::Publish),
+                AclType::SubscribePattern | AclType::SubscribeLiteral => {
+                    conditions_for(rule.when, RuleAction::Subscribe)
+                }
+                _ => None,
+            };
+            self.acls.push(Acl { acl_type, topic: topic.to_owned(), priority, allow, conditions });
         }
     }
 

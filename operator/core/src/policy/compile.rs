@@ -7,19 +7,19 @@ use broker_policy::{
     DefaultAccess, Group, Record, RecordKey, RecordKind, RecordSet, Role, RoleAssignment, Settings,
 };
 use operator_api::cluster::{Access, PolicySettings};
-use operator_api::latest::{AccessObject as _, MqttAcl};
+use operator_api::latest::{AccessObject as _, MqttAcl, MqttCluster};
 
 use super::acl_entries::acl_entries;
 use super::problem::{Problem, ProblemReason};
-use super::rule::{check_rules, hold_back_replay, prefix_notes};
+use super::rule::{check_rules, hold_back_replay, level_problem, mistake_notes, prefix_notes};
 use super::shadowed_rules::{Contribution, find_conflicts};
 use super::subjects::{Directory, Subjects};
 use super::teams::{self, Teams};
 use super::users::{CompiledUser, compile_users};
 use super::validate_names_topics::check_group;
 use super::{
-    ANONYMOUS_DENIED, ANONYMOUS_GROUP, AclFacts, CompiledPolicy, Editor, PolicyInput,
-    dynsec_admin_role, role_name, undecodable_objects,
+    ANONYMOUS_DENIED, ANONYMOUS_GROUP, AclFacts, CONDITIONS_LEVEL, CompiledPolicy, Editor,
+    PolicyInput, REPLAY_LEVEL, dynsec_admin_role, has_conditions, role_name, undecodable_objects,
 };
 
 /// Compiles one cluster's policy incrementally. Unchanged records skip validation and hashing,
@@ -34,11 +34,43 @@ pub struct Compiler {
     pub(crate) has_service_accounts: bool,
     /// The other namespaces whose objects are compiled.
     pub(crate) teams: Teams,
-    /// Why the brokers do not support the `Replay` action, if they do not.
-    pub(crate) holds_back_replay: Option<ProblemReason>,
+    /// The feature levels that the objects need, each with why the brokers lack it, if they do.
+    pub(crate) levels: BTreeMap<u32, Option<ProblemReason>>,
 }
 
 impl Compiler {
+    /// A compiler for this cluster's objects, and brokers of the latest version.
+    #[must_use]
+    pub fn for_cluster(cluster: &MqttCluster) -> Self {
+        Self {
+            has_providers: !cluster.spec.authentication.is_empty(),
+            has_service_accounts: cluster.spec.service_accounts.is_some(),
+            teams: Teams::of(cluster),
+            ..Self::default()
+        }
+    }
+
+    /// For brokers at this feature level.
+    #[must_use]
+    pub fn at_level(mut self, level: Option<i64>) -> Self {
+        let is_low = level.is_some_and(|it| it < CONDITIONS_LEVEL.into());
+        self.levels.insert(CONDITIONS_LEVEL, is_low.then_some(ProblemReason::BrokersTooOld));
+        self
+    }
+
+    /// A compiler for another broker, which has no conditions. Conditional MqttAcls only deny.
+    #[must_use]
+    pub fn without_conditions() -> Self {
+        Self {
+            levels: [(CONDITIONS_LEVEL, Some(ProblemReason::InvalidRule))].into(),
+            ..Self::default()
+        }
+    }
+
+    pub(super) fn unmet_level(&self, level: u32) -> Option<ProblemReason> {
+        *self.levels.get(&level)?
+    }
+
     /// As [`compile`], with the same outcome.
     pub fn compile(&mut self, input: &PolicyInput<'_>) -> CompiledPolicy {
         let compiled = compile_incrementally(self, input);
@@ -58,7 +90,7 @@ pub fn compile(input: &PolicyInput<'_>) -> CompiledPolicy {
 fn compile_incrementally(before: &Compiler, input: &PolicyInput<'_>) -> CompiledPolicy {
     let mut problems = Vec::new();
     let anonymous_group = anonymous_group(input.settings, &mut problems);
-    let mut users = compile_users(input, &before.teams);
+    let mut users = compile_users(input, before);
     undecodable_objects::keep_last_user_settings(&before.records, &mut users);
     let directory = Directory::new(&users.users, anonymous_group, input, before);
     let (contributions, mut acl_facts) = contributions(input, &directory, before);
@@ -167,6 +199,13 @@ fn contributions<'a>(
             &mut facts.notes,
         );
         let mut rules = check_rules(acl, &mut facts.problems);
+        if let Some(reason) = compiler.unmet_level(CONDITIONS_LEVEL).filter(|_| has_conditions(acl))
+        {
+            let what = "a condition on the client ID, username, QoS, RETAIN or share name";
+            let effect = "Without it, this MqttAcl allows nothing, and its Deny rules apply to all that it might match";
+            facts.problems.push(level_problem(what, CONDITIONS_LEVEL, reason, effect));
+            rules.iter_mut().for_each(|rule| rule.when = None);
+        }
         if !facts.problems.is_empty() {
             // Fail closed: a partly invalid ACL grants nothing, but still denies.
             rules.retain(|rule| !rule.allows());
@@ -174,11 +213,13 @@ fn contributions<'a>(
         if let Some(namespace) = acl.team() {
             compiler.teams.confine_rules(namespace, &mut rules);
         }
-        if let Some(reason) = compiler.holds_back_replay {
+        if let Some(reason) = compiler.unmet_level(REPLAY_LEVEL) {
             facts.problems.extend(hold_back_replay(&mut rules, reason));
         }
         facts.problems.extend(rules.iter().flat_map(|rule| rule.skipped.clone()));
-        facts.notes.extend(prefix_notes(&rules));
+        facts.warnings = facts.notes.clone();
+        facts.warnings.extend(mistake_notes(&rules));
+        facts.notes = facts.warnings.iter().cloned().chain(prefix_notes(&rules)).collect();
         facts.subjects = subjects.users.len();
         contributions.push(Contribution { name: name.clone(), rules, subjects });
         all_facts.insert(name, facts);

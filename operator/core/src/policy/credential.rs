@@ -54,6 +54,10 @@ impl UserCredential {
     #[must_use]
     pub fn hash_level(&self) -> Option<u32> {
         match self {
+            Self::Rotating(hash, _, previous) => {
+                let level = |hash: &PasswordHash| Self::Password(hash.clone(), None).hash_level();
+                level(hash).max(level(&previous.password))
+            }
             Self::Password(hash, _) if hash.is_emqx_form() => Some(EMQX_HASHES_LEVEL),
             Self::Password(hash, _) if !hash.is_mosquitto_form() => Some(OWNED_RECORDS_LEVEL),
             _ => None,

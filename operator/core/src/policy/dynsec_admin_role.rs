@@ -38,6 +38,12 @@ pub(super) fn role() -> Record {
         AclType::SubscribePattern,
         AclType::UnsubscribePattern,
     ]
-    .map(|acl_type| Acl { acl_type, topic: "$CONTROL/#".into(), priority: 0, allow: true });
+    .map(|acl_type| Acl {
+        acl_type,
+        topic: "$CONTROL/#".into(),
+        priority: 0,
+        allow: true,
+        conditions: None,
+    });
     Record::Role(Role { acls: acls.into(), ..Role::new(ROLE) })
 }

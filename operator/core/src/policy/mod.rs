@@ -24,6 +24,7 @@
 mod acl_entries;
 mod change_detection;
 mod compile;
+mod conditions;
 mod credential;
 mod dynsec_admin_role;
 mod enforcement_progress;
@@ -46,6 +47,8 @@ mod validate_names_topics;
 #[cfg(test)]
 mod compile_test;
 #[cfg(test)]
+mod conditions_test;
+#[cfg(test)]
 mod external_users_test;
 #[cfg(test)]
 mod property_test;
@@ -57,12 +60,14 @@ mod test_support;
 use std::collections::BTreeMap;
 use std::num::NonZeroU32;
 
+use broker_policy::record::PreviousPassword;
 use broker_policy::{PasswordHash, RecordKey, RecordSet, Revision, ScramCredential};
 use operator_api::cluster::PolicySettings;
 use operator_api::latest::{MqttAcl, MqttUser};
 
 pub use change_detection::{InputFingerprints, SourceChange};
 pub use compile::{Compiler, compile};
+pub(crate) use conditions::has_conditions;
 pub use credential::{
     DATED_CERTIFICATES_LEVEL, PasswordOrigin, hash_password, provided_hash, salt_of_user,
 };
@@ -77,7 +82,9 @@ pub use teams::{Rejected, Teams};
 pub use undecodable_objects::ACL_ACTIONS;
 pub(crate) use users::age_sort_key;
 pub(crate) use validate_names_topics::check_external_group;
-pub use validate_names_topics::{check_client_id, check_group, check_topic, check_username};
+pub use validate_names_topics::{
+    check_client_id, check_group, check_pattern, check_topic, check_username,
+};
 
 /// The name prefix of operator-managed roles.
 pub const ROLE_PREFIX: &str = "k8s:";
@@ -91,6 +98,9 @@ pub const OWNED_RECORDS_LEVEL: u32 = 4;
 
 /// The feature level required for replay rules.
 pub(crate) const REPLAY_LEVEL: u32 = 8;
+
+/// The feature level required for ACL conditions and password rotations.
+pub(crate) const CONDITIONS_LEVEL: u32 = 10;
 
 /// The role that an MqttAcl compiles to.
 pub fn role_name(namespace: &str, acl: &str) -> String {
@@ -126,6 +136,8 @@ pub struct UserInput<'a> {
 pub enum UserCredential {
     /// A password hash, with a SCRAM-SHA-256 credential if requested.
     Password(PasswordHash, Option<ScramCredential>),
+    /// Like [`Self::Password`], during a rotation.
+    Rotating(PasswordHash, Option<ScramCredential>, Box<PreviousPassword>),
     /// A client certificate whose common name is the username.
     Certificate,
     /// A client certificate whose validity starts no earlier than this Unix time. Older ones were
@@ -188,8 +200,17 @@ pub struct AclFacts {
     pub problems: Vec<Problem>,
     /// Shadowed rules, at most [`CONFLICTS_MAX`].
     pub conflicts: Vec<Conflict>,
-    /// Warnings, such as subjects that match no user.
+    /// Likely mistakes, such as subjects that match no user.
+    pub warnings: Vec<String>,
+    /// The warnings, and remarks that need no action.
     pub notes: Vec<String>,
+}
+
+impl AclFacts {
+    /// The warnings, then the shadowed rules.
+    pub fn all_warnings(&self) -> impl Iterator<Item = String> {
+        self.warnings.iter().cloned().chain(self.conflicts.iter().map(ToString::to_string))
+    }
 }
 
 /// The maximum number of conflicts reported per MqttAcl.

@@ -96,7 +96,7 @@ fn acls(with_names: bool) -> impl Strategy<Value = Vec<MqttAcl>> {
     })
 }
 
-fn objects() -> impl Strategy<Value = Objects> {
+pub(super) fn objects() -> impl Strategy<Value = Objects> {
     let acls = any::<bool>().prop_flat_map(acls);
     let anonymous = select(&["Deny", "g1", "g3"][..]);
     (users(), acls, anonymous).prop_map(|(users, acls, anonymous)| {
@@ -128,7 +128,7 @@ fn edited_objects() -> impl Strategy<Value = Objects> {
 
 type Question = (Option<&'static str>, RuleAction, String);
 
-fn question() -> impl Strategy<Value = Question> {
+pub(super) fn question() -> impl Strategy<Value = Question> {
     let levels = prop::collection::vec(select(&["a", "b", "c", "+"][..]), 1..5);
     let action = select(
         &[
@@ -151,7 +151,7 @@ fn question() -> impl Strategy<Value = Question> {
 }
 
 /// A reference evaluator that follows the resources' documentation directly.
-fn naive(objects: &Objects, who: Option<&str>, action: RuleAction, topic: &str) -> bool {
+pub(super) fn naive(objects: &Objects, who: Option<&str>, action: RuleAction, topic: &str) -> bool {
     let anonymous = objects.settings.anonymous.as_str();
     if who.is_none() && anonymous == "Deny" {
         return false;

@@ -4,10 +4,12 @@ use std::borrow::Cow;
 use std::cmp::Reverse;
 
 use broker_policy::bad_placeholders::{self, PlaceholderError};
+use mqtt_protocol::topic::overlaps;
 use operator_api::acl::{AclRule, Effect, RuleAction, TopicMatch};
-use operator_api::latest::MqttAcl;
+use operator_api::latest::{AclConditions, MqttAcl};
 
 use super::REPLAY_LEVEL;
+use super::conditions::check_conditions;
 use super::problem::{Problem, ProblemReason};
 use super::validate_names_topics::{check_topic, has_placeholder_level};
 use crate::cluster::REMOVE_CAP;
@@ -22,6 +24,8 @@ pub(super) struct ValidRule<'a> {
     pub(super) topics: Vec<Cow<'a, str>>,
     pub(super) topic_match: TopicMatch,
     pub(super) priority: i32,
+    /// The MqttAcl's conditions.
+    pub(super) when: Option<&'a AclConditions>,
     /// Allowed topics with unsupported placeholders. They grant nothing, so the rest stays valid.
     pub(super) skipped: Vec<Problem>,
 }
@@ -36,6 +40,11 @@ impl ValidRule<'_> {
 pub(super) fn check_rules<'a>(acl: &'a MqttAcl, problems: &mut Vec<Problem>) -> Vec<ValidRule<'a>> {
     let rules = acl.spec.rules.iter().enumerate();
     let mut valid: Vec<_> = rules.map(|(index, rule)| check_rule(index, rule, problems)).collect();
+    match check_conditions(acl) {
+        // The MqttAcl then only denies, and does so unconditionally.
+        Some(problem) => problems.push(problem),
+        None => valid.iter_mut().for_each(|rule| rule.when = acl.spec.when.as_ref()),
+    }
     valid.sort_by_key(|rule| (Reverse(rule.priority), rule.allows(), rule.index));
     valid
 }
@@ -100,6 +109,7 @@ fn check_rule<'a>(index: usize, rule: &'a AclRule, problems: &mut Vec<Problem>) 
         topics,
         topic_match,
         priority: rule.priority,
+        when: None,
         skipped,
     }
 }
@@ -116,6 +126,40 @@ pub(super) fn prefix_notes(rules: &[ValidRule<'_>]) -> impl Iterator<Item = Stri
     })
 }
 
+/// A note for each rule with a topic that is valid, but does not do what it seems to.
+pub(super) fn mistake_notes(rules: &[ValidRule<'_>]) -> impl Iterator<Item = String> {
+    rules.iter().filter_map(|rule| {
+        let is_reserved = |topic: &str| {
+            topic.starts_with("$SYS/") && !overlaps(topic, "$SYS/broker/connection/+/state")
+        };
+        let only_publishes = rule.allows() && rule.actions == [RuleAction::Publish];
+        rule.topics.iter().find_map(|topic| {
+            let advice = if topic.contains('*') {
+                "* is not a wildcard, and matches only itself; use + for one level or # for the rest"
+            } else if only_publishes && is_reserved(topic) {
+                "this never applies, because clients can't publish to $SYS"
+            } else {
+                return None;
+            };
+            Some(format!("spec.rules[{}]: {topic:?}: {advice}", rule.index))
+        })
+    })
+}
+
+/// The problem of a feature that the brokers lack the `level` for.
+pub(super) fn level_problem(
+    what: &str,
+    level: u32,
+    reason: ProblemReason,
+    effect: &str,
+) -> Problem {
+    let mut message = format!("{what} requires feature level {level}");
+    if reason == ProblemReason::BrokersTooOld {
+        message += &format!(": upgrade all brokers, and {REMOVE_CAP} if it is set");
+    }
+    Problem::new(reason, format!("{message}. {effect}"))
+}
+
 /// Removes the `Replay` action from the rules, and reports it if present. Replay is then denied.
 pub(super) fn hold_back_replay(
     rules: &mut [ValidRule<'_>],
@@ -125,11 +169,8 @@ pub(super) fn hold_back_replay(
     for rule in rules {
         rule.actions.retain(|action| *action != RuleAction::Replay);
     }
-    let mut message = format!("spec.rules[{index}]: Replay requires feature level {REPLAY_LEVEL}");
-    if reason == ProblemReason::BrokersTooOld {
-        message += &format!(": upgrade all brokers, and {REMOVE_CAP} if it is set");
-    }
-    Some(Problem::new(reason, message + ". The other actions are not affected"))
+    let what = format!("spec.rules[{index}]: Replay");
+    Some(level_problem(&what, REPLAY_LEVEL, reason, "The other actions are not affected"))
 }
 
 pub(super) fn is_subscription(action: RuleAction) -> bool {

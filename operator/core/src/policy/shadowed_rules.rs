@@ -134,7 +134,10 @@ impl<'a> Claims<'a> {
         let mut included: HashMap<usize, bool> = HashMap::from([(acl, true)]);
         let mut is_included = |winner: usize| {
             *included.entry(winner).or_insert_with(|| {
+                let [own, other] =
+                    [acl, winner].map(|at| contributions[at].rules.first().and_then(|it| it.when));
                 !contribution.subjects.is_empty()
+                    && (other.is_none() || other == own)
                     && contributions[winner].subjects.includes(&contribution.subjects)
             })
         };

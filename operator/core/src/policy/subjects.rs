@@ -1,8 +1,11 @@
-//! Resolves an MqttAcl's subjects: users by label, name or group, ServiceAccounts and
-//! anonymous clients. Pure.
+//! Resolves an MqttAcl's subjects: users by label, name or group, ServiceAccounts, and
+//! selected and anonymous clients. Pure.
 
+use std::cell::OnceCell;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
+use broker_policy::client_selector::{ClientSelector, literal_prefix};
+use broker_policy::external_user::EVERYONE;
 use broker_policy::service_account;
 use operator_api::acl::UserSelector;
 use operator_api::admit::is_object_name;
@@ -11,8 +14,8 @@ use operator_api::latest::{AccessObject as _, Subject};
 use super::problem::{Problem, ProblemReason};
 use super::teams::{self, group_name};
 use super::users::CompiledUser;
-use super::validate_names_topics::check_external_group;
-use super::{Compiler, PolicyInput};
+use super::validate_names_topics::{check_client_id, check_external_group, check_pattern};
+use super::{CONDITIONS_LEVEL, Compiler, PolicyInput};
 
 /// A team's namespace; `None` for the cluster's.
 type Team<'a> = Option<&'a str>;
@@ -25,6 +28,7 @@ pub(super) struct Directory<'a> {
     by_object: HashMap<(Team<'a>, &'a str), u32>,
     by_label: HashMap<&'a str, HashMap<&'a str, Vec<u32>>>,
     by_group: HashMap<&'a str, Vec<u32>>,
+    by_name: OnceCell<BTreeMap<&'a str, u32>>,
     /// The group of anonymous clients; `None` if they are rejected.
     anonymous_group: Option<&'a str>,
     /// Whether groups may have members that are not MqttUsers.
@@ -87,6 +91,7 @@ impl<'a> Directory<'a> {
             by_object: HashMap::new(),
             by_label: HashMap::new(),
             by_group: HashMap::new(),
+            by_name: OnceCell::new(),
             anonymous_group,
             has_external_users: compiler.has_providers || input.settings.has_dynamic_security(),
         };
@@ -149,6 +154,18 @@ impl<'a> Directory<'a> {
             return Ok(Some(format!("the cluster's spec.allowedNamespaces lacks {namespace:?}")));
         }
         let Subject { users, user, group, service_account, anonymous, .. } = subject;
+        if subject.selects_clients() {
+            let is_alone = matches!(
+                (users, user, group, service_account, anonymous, named),
+                (None, None, None, None, None, None)
+            );
+            let advice = "clientID, clientIDPattern and usernamePattern can be combined only with each other";
+            return if is_alone {
+                self.add_clients(team, subject, subjects)
+            } else {
+                Err(advice.to_owned())
+            };
+        }
         match (users, user, group, service_account, anonymous) {
             (None, None, None, None, None) if named.is_some() => {
                 subjects.namespaces.extend(named.map(str::to_owned));
@@ -176,6 +193,64 @@ impl<'a> Directory<'a> {
             }
             _ => Err("set exactly one of users, user, group, serviceAccount and anonymous: true; use a separate entry for each".to_owned()),
         }
+    }
+
+    /// Brokers evaluate the selector. Those that are too old get everyone that it might match,
+    /// which is safe because the MqttAcl then only denies.
+    fn add_clients(
+        &self,
+        team: Team<'_>,
+        subject: &Subject,
+        subjects: &mut Subjects,
+    ) -> Result<Option<String>, String> {
+        subject.client_id.as_deref().map_or(Ok(()), check_client_id)?;
+        subject.client_id_pattern.as_deref().map(check_pattern).transpose()?;
+        let pattern = subject.username_pattern.as_deref();
+        let regex = pattern.map(check_pattern).transpose()?;
+        let prefix = pattern.map_or("", literal_prefix);
+        let users = self.by_name().range(prefix..).take_while(|it| it.0.starts_with(prefix));
+        let mut users = users
+            .filter(|(name, index)| {
+                self.users[**index as usize].user.team() == team
+                    && regex.as_ref().is_none_or(|it| it.is_match(name.as_bytes()))
+            })
+            .map(|it| *it.1)
+            .peekable();
+        let is_open =
+            self.has_external_users && team.is_none() || self.compiler.has_service_accounts;
+        let note = pattern.filter(|_| !is_open && users.peek().is_none());
+        if self.compiler.unmet_level(CONDITIONS_LEVEL).is_some() {
+            subjects.users.extend(users);
+            subjects.namespaces.insert(team.unwrap_or(self.input.namespace).to_owned());
+            subjects.groups.extend(team.is_none().then(|| EVERYONE.to_owned()));
+            subjects.anonymous |=
+                team.is_none() && pattern.is_none() && self.anonymous_group.is_some();
+        } else {
+            let Subject { client_id, client_id_pattern, username_pattern, .. } = subject.clone();
+            if client_id.is_none() && client_id_pattern.is_none() {
+                subjects.users.extend(users);
+            }
+            let team = team.map(str::to_owned);
+            subjects.groups.insert(
+                ClientSelector { team, client_id, client_id_pattern, username_pattern }
+                    .group_name(),
+            );
+            subjects.external_users = true;
+        }
+        let patterns = [pattern, subject.client_id_pattern.as_deref()];
+        let glob = patterns.into_iter().flatten().find(|it| {
+            !it.contains('\\')
+                && it.strip_suffix('*').is_some_and(|it| !it.ends_with(['.', ']', ')']))
+        });
+        let glob = glob.map(|it| format!("{it:?} is a regular expression, where * repeats one character; for a prefix, write \"^{}\"", it.trim_start_matches('^').trim_end_matches('*')));
+        Ok(glob.or(
+            note.map(|it| format!("no MqttUser of the cluster has a username that matches {it:?}"))
+        ))
+    }
+
+    fn by_name(&self) -> &BTreeMap<&'a str, u32> {
+        self.by_name
+            .get_or_init(|| self.users.iter().map(|it| &*it.client.username).zip(0..).collect())
     }
 
     /// The group's record is what lets the ServiceAccount log in.

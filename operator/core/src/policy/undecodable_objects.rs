@@ -3,7 +3,7 @@
 //! Without a last record they count as invalid: the user is suspended, and the ACL only denies.
 
 use broker_admin_api::{AclAction, AclSpec, RankedName, RecordOwner, RightsRecord};
-use broker_policy::record::PRIORITY_UNSET;
+use broker_policy::record::{Conditions, PRIORITY_UNSET};
 use broker_policy::{
     Acl, AclType, ClientIdPattern, Group, GroupMembership, Quotas, Record, RecordKey, RecordKind,
     RecordSet, Role, RoleAssignment, service_account,
@@ -138,7 +138,9 @@ fn merge_broker_record(read: RightsRecord, compiled: Option<Record>) -> Option<R
     };
     let acl = |AclSpec { action, topic, allow, priority }| {
         let (_, acl_type) = ACL_ACTIONS.into_iter().find(|pair| pair.0 == action)?;
-        Some(Acl { acl_type, topic, priority, allow })
+        // The admin API only describes conditions, so such a role can't be rebuilt.
+        let is_complete = !topic.contains(Conditions::SEPARATOR);
+        is_complete.then_some(Acl { acl_type, topic, priority, allow, conditions: None })
     };
     Some(match compiled {
         Some(Record::Client(mut client)) => {

@@ -10,9 +10,12 @@ use operator_api::latest::{AccessObject as _, MqttUser};
 use operator_api::measure;
 
 use super::problem::{Problem, ProblemReason};
-use super::teams::{self, Teams};
+use super::rule::level_problem;
+use super::teams;
 use super::validate_names_topics::{check_client_id, check_group, check_username};
-use super::{Editor, PolicyInput, UserCredential, UserFacts, UserInput};
+use super::{
+    CONDITIONS_LEVEL, Compiler, Editor, PolicyInput, UserCredential, UserFacts, UserInput,
+};
 
 /// A user with a record, and the roles assigned to it during ACL compilation.
 pub(super) struct CompiledUser<'a> {
@@ -45,7 +48,8 @@ impl CompiledUser<'_> {
     }
 }
 
-pub(super) fn compile_users<'a>(input: &PolicyInput<'a>, teams: &Teams) -> CompiledUsers<'a> {
+pub(super) fn compile_users<'a>(input: &PolicyInput<'a>, compiler: &Compiler) -> CompiledUsers<'a> {
+    let teams = &compiler.teams;
     let mut candidates: Vec<&UserInput<'a>> =
         input.users.iter().filter(|user| is_of_cluster(user.user, input)).collect();
     candidates.sort_by_key(|it| (it.user.team().is_some(), age_sort_key(it.user)));
@@ -74,7 +78,8 @@ pub(super) fn compile_users<'a>(input: &PolicyInput<'a>, teams: &Teams) -> Compi
         } else if let Some(holder) = holders.get(&username) {
             facts.problems.push(username_taken(&username, holder));
         } else {
-            let client = compile_client(candidate, &username, &mut facts.problems);
+            let mut client = compile_client(candidate, &username, &mut facts.problems);
+            facts.problems.extend(hold_back_rotation(&mut client, compiler));
             if let Some(problem) = teams.reserved_prefix_problem(candidate.user, &username) {
                 facts.problems.insert(0, problem);
                 let Client { username, disabled, .. } = client;
@@ -134,6 +139,10 @@ fn compile_client(input: &UserInput<'_>, username: &str, problems: &mut Vec<Prob
             client.password = Some(hash.clone());
             client.scram = scram.clone();
         }
+        UserCredential::Rotating(hash, scram, previous) => {
+            (client.password, client.scram) = (Some(hash.clone()), scram.clone());
+            client.previous_password = Some(previous.clone());
+        }
         UserCredential::Certificate => client.certificate = true,
         UserCredential::CertificateSince(since) => {
             client.certificate = true;
@@ -159,6 +168,15 @@ fn compile_client(input: &UserInput<'_>, username: &str, problems: &mut Vec<Prob
         )),
     }
     client
+}
+
+/// Brokers that can hold only one password keep the one that the devices have.
+fn hold_back_rotation(client: &mut Client, compiler: &Compiler) -> Option<Problem> {
+    let reason = compiler.unmet_level(CONDITIONS_LEVEL)?;
+    let previous = client.previous_password.take()?;
+    (client.password, client.scram) = (Some(previous.password), previous.scram);
+    let effect = "Until then, only the previous password works, and only until overlapUntil";
+    Some(level_problem("spec.passwordRotation", CONDITIONS_LEVEL, reason, effect))
 }
 
 /// The valid client IDs. A team's user has its namespace's prefix by default.

@@ -2,6 +2,7 @@
 //! without that validation. Pure.
 
 use broker_policy::bad_placeholders::{PlaceholderError, foreign_field};
+use broker_policy::client_selector::{Regex, compile_pattern};
 use mqtt_protocol::topic::{has_wildcard, validate_filter};
 
 use super::ROLE_PREFIX;
@@ -58,6 +59,20 @@ pub fn check_client_id(client_id: &str) -> Result<(), String> {
         ));
     }
     Ok(())
+}
+
+/// Compiles the regular expression of a subject.
+///
+/// # Errors
+/// A sentence that says what to change.
+pub fn check_pattern(pattern: &str) -> Result<Regex, String> {
+    check_length("pattern", pattern, CLIENT_ID_MAX)?;
+    check_characters("pattern", pattern)?;
+    compile_pattern(pattern).map_err(|error| {
+        let cause = error.to_string();
+        let cause = cause.lines().last().unwrap_or_default().trim_start_matches("error: ");
+        format!("{pattern:?} is not a valid regular expression: {cause}")
+    })
 }
 
 /// Checks a group's name.

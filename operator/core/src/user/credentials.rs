@@ -10,6 +10,7 @@ use k8s_openapi::ByteString;
 use operator_api::cluster::AuthenticationMethod;
 use operator_api::latest::{Listener, MqttUser};
 
+use super::rotation::Rotation;
 use crate::cluster::ValidatedCluster;
 use crate::policy::{
     PasswordOrigin, Problem, ProblemReason, UserCredential, hash_password, provided_hash,
@@ -24,7 +25,7 @@ pub const PASSWORD_RANDOM_BYTES: usize = 24;
 /// The longest password that CONNECT carries. Spec: MQTT 5.0 section 1.5.6.
 const PASSWORD_LENGTH_MAX: usize = 65_535;
 
-const USERNAME: &str = "username";
+pub(super) const USERNAME: &str = "username";
 pub(super) const PASSWORD: &str = "password";
 pub(super) const PASSWORD_HASH: &str = "passwordHash";
 const SCRAM: &str = "scramCredential";
@@ -53,6 +54,8 @@ pub struct PasswordRequest<'a> {
     pub provided: Option<&'a [u8]>,
     /// Random bytes for a new password.
     pub random: [u8; PASSWORD_RANDOM_BYTES],
+    /// The time.
+    pub now: Timestamp,
 }
 
 /// Builds a password user's Secret. This is idempotent: an existing password is kept, and so is its
@@ -61,6 +64,17 @@ pub struct PasswordRequest<'a> {
 /// # Errors
 /// The provided password is invalid.
 pub fn password_secret(request: &PasswordRequest<'_>) -> Result<SecretData, Problem> {
+    let mut data =
+        current_password(request, Rotation::is_requested(request.user, request.existing))?;
+    Rotation::update(request.user, request.existing, &mut data, request.now);
+    Ok(data)
+}
+
+/// The Secret without a rotation's state. `is_replaced` applies to a generated password.
+fn current_password(
+    request: &PasswordRequest<'_>,
+    is_replaced: bool,
+) -> Result<SecretData, Problem> {
     if let Some(hash) = provided_hash(request.user, request.provided)? {
         return Ok(hash_secret(request, &hash));
     }
@@ -70,8 +84,8 @@ pub fn password_secret(request: &PasswordRequest<'_>) -> Result<SecretData, Prob
         (Some(chosen), _) => {
             (check_provided_password(request.user, chosen)?, PasswordOrigin::Chosen)
         }
-        (None, Some(before)) => (before.clone(), PasswordOrigin::Generated),
-        (None, None) => {
+        (None, Some(before)) if !is_replaced => (before.clone(), PasswordOrigin::Generated),
+        (None, _) => {
             let generated = URL_SAFE_NO_PAD.encode(request.random);
             (generated.into_bytes(), PasswordOrigin::Generated)
         }
@@ -298,6 +312,7 @@ mod tests {
             existing,
             provided: None,
             random: [7; PASSWORD_RANDOM_BYTES],
+            now: Timestamp::UNIX_EPOCH,
         }
     }
 

@@ -5,6 +5,7 @@ pub mod credentials;
 pub mod orphaned;
 #[cfg(test)]
 mod orphaned_test;
+pub mod rotation;
 pub mod stale_credentials;
 pub mod status;
 

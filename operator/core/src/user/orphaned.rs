@@ -23,9 +23,10 @@ use sha2::{Digest as _, Sha256};
 
 use super::SecretData;
 use super::credentials::{
-    CA, CERTIFICATE, CERTIFICATES_SINCE, EXTERNAL, PASSWORD, PASSWORD_HASH, URI,
+    CA, CERTIFICATE, CERTIFICATES_SINCE, EXTERNAL, PASSWORD, PASSWORD_HASH, URI, USERNAME,
     stored_certificates_since,
 };
+use super::rotation::ROTATION;
 use super::stale_credentials::summarize_users;
 use crate::cluster::ValidatedCluster;
 use crate::policy::age_sort_key;
@@ -244,7 +245,7 @@ impl Orphans {
     pub fn earlier_hash(&self, user: &MqttUser) -> Option<SecretData> {
         user.spec.authentication.password.as_ref()?.secret_ref.as_ref()?;
         let mut data = self.of_user(user).pop()?.1.credentials();
-        data.remove(PASSWORD);
+        data.retain(|key, _| ![PASSWORD, USERNAME, ROTATION].contains(&key.as_str()));
         Some(data)
     }
 

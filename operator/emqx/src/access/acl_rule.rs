@@ -1,23 +1,11 @@
 //! EMQX's ACL rules, from `acl.conf` or the built-in database.
 
 use broker_config::text_decoding::{UNREADABLE, UNREADABLE_ADVICE};
+use operator_api::latest::AclConditions;
 use operator_migration::{Error, Location};
-use regex::bytes::{Regex, RegexBuilder};
 
+use super::acl_subject::RuleSubject;
 use crate::erlang::{Term, text};
-
-/// The clients that a rule applies to.
-#[derive(Debug, Clone)]
-pub(super) enum RuleSubject {
-    All,
-    Username(String),
-    UsernameMatches(Regex),
-    ClientId(String),
-    And(Vec<RuleSubject>),
-    Or(Vec<RuleSubject>),
-    /// A condition that no MqttAcl can test, such as an address.
-    Unknown,
-}
 
 /// A topic of a rule.
 #[derive(Debug, Clone)]
@@ -33,109 +21,11 @@ pub(super) struct Rule {
     pub(super) subject: RuleSubject,
     pub(super) publishes: bool,
     pub(super) subscribes: bool,
-    /// Whether it applies only to some QoS levels or RETAIN flags.
-    pub(super) has_flags: bool,
+    /// The QoS levels and RETAIN flag that it applies to.
+    pub(super) when: AclConditions,
     /// `None` for a rule that matches everything.
     pub(super) topics: Option<Vec<Topic>>,
     pub(super) at: Location,
-}
-
-/// Syntax that the `regex` crate accepts with another meaning than PCRE's.
-const OTHER_SYNTAX: [&str; 6] = ["&&", "--", "~~", r"\<", r"\>", r"\v"];
-/// Syntax with which EMQX treats each byte above ASCII as a Latin-1 character.
-const LATIN_1_SYNTAX: [&str; 8] = [r"\w", r"\W", r"\s", r"\S", r"\b", r"\B", "[:", "(?"];
-
-/// The only name that a pattern such as `^name$` matches.
-fn exact_name(pattern: &str) -> Option<&str> {
-    let name = pattern.strip_prefix('^')?.strip_suffix('$')?;
-    name.chars().all(|it| it.is_alphanumeric() || "-_".contains(it)).then_some(name)
-}
-
-/// Compiles `{re, PATTERN}` to match bytes, as EMQX does. `None` if it could match other names here.
-fn compile_pattern(term: &Term) -> Option<Regex> {
-    let text = term.tagged().filter(|(tag, _)| *tag == "re")?.1.text()?;
-    let is_portable = text.is_ascii() && !OTHER_SYNTAX.iter().any(|it| text.contains(it));
-    (is_portable || exact_name(text).is_some())
-        .then(|| RegexBuilder::new(text).unicode(false).build().ok())?
-}
-
-impl RuleSubject {
-    /// With `has_any_name`, `{user, all}` and `{client, all}` match every client, as in EMQX 4.
-    pub(super) fn from_term(term: &Term, has_any_name: bool) -> Self {
-        let all =
-            |term: &Term| term.items().iter().map(|it| Self::from_term(it, has_any_name)).collect();
-        let known = match term.tagged() {
-            None => (term.text() == Some("all")).then_some(Self::All),
-            Some(("user" | "client", Term::Atom(name))) if has_any_name && name == "all" => {
-                Some(Self::All)
-            }
-            Some(("user" | "username", name)) => name
-                .text()
-                .map(|it| Self::Username(it.to_owned()))
-                .or_else(|| compile_pattern(name).map(Self::UsernameMatches)),
-            Some(("client" | "clientid", id)) => id.text().map(|it| Self::ClientId(it.to_owned())),
-            Some(("and", parts)) => Some(Self::And(all(parts))),
-            Some(("or", parts)) => Some(Self::Or(all(parts))),
-            Some(_) => None,
-        };
-        known.unwrap_or(Self::Unknown)
-    }
-
-    /// Whether it applies to a client; `None` if that depends on something unknown.
-    pub(super) fn matches(&self, username: Option<&str>, client_id: Option<&str>) -> Option<bool> {
-        let combine = |parts: &[Self], decisive: bool| {
-            let results =
-                Vec::from_iter(parts.iter().map(|part| part.matches(username, client_id)));
-            if results.contains(&Some(decisive)) {
-                Some(decisive)
-            } else {
-                (!results.contains(&None)).then_some(!decisive)
-            }
-        };
-        match self {
-            Self::All => Some(true),
-            // The caller passes each name that a rule mentions, so an unknown name is another one.
-            Self::Username(name) => Some(username == Some(name)),
-            Self::UsernameMatches(pattern) => username
-                .filter(|name| {
-                    name.is_ascii()
-                        || !LATIN_1_SYNTAX.iter().any(|it| pattern.as_str().contains(it))
-                })
-                .map(|name| pattern.is_match(name.as_bytes())),
-            Self::ClientId(id) => Some(client_id? == id),
-            Self::And(parts) => combine(parts, false),
-            Self::Or(parts) => combine(parts, true),
-            Self::Unknown => None,
-        }
-    }
-
-    /// Whether it can match usernames that it does not mention.
-    pub(super) fn has_pattern(&self) -> bool {
-        match self {
-            Self::UsernameMatches(_) => self.usernames().is_empty(),
-            Self::And(parts) | Self::Or(parts) => parts.iter().any(Self::has_pattern),
-            _ => false,
-        }
-    }
-
-    /// Whether it tests the username.
-    pub(super) fn has_username(&self) -> bool {
-        match self {
-            Self::Username(_) | Self::UsernameMatches(_) => true,
-            Self::And(parts) | Self::Or(parts) => parts.iter().any(Self::has_username),
-            _ => false,
-        }
-    }
-
-    /// The usernames that it mentions, including those in patterns such as `^name$`.
-    pub(super) fn usernames(&self) -> Vec<&str> {
-        match self {
-            Self::Username(name) => vec![name],
-            Self::UsernameMatches(pattern) => Vec::from_iter(exact_name(pattern.as_str())),
-            Self::And(parts) | Self::Or(parts) => parts.iter().flat_map(Self::usernames).collect(),
-            _ => Vec::new(),
-        }
-    }
 }
 
 fn parse_topic(term: &Term) -> Option<Topic> {
@@ -146,16 +36,28 @@ fn parse_topic(term: &Term) -> Option<Topic> {
     Some(Topic { text: text.to_owned(), is_literal })
 }
 
-/// Whether an action's option excludes some packets.
-fn excludes_packets(option: &Term) -> bool {
-    match option.tagged() {
-        Some(("qos", levels)) => !(0..=2).all(|level| {
-            levels.items().contains(&Term::Integer(level.into()))
-                || levels.bytes().is_some_and(|it| it.contains(&level))
-        }),
-        Some(("retain", flag)) => flag.text() != Some("all"),
-        _ => true,
+/// The conditions in an action's options; `None` if one is unknown.
+fn parse_options(options: &[Term]) -> Option<AclConditions> {
+    let mut when = AclConditions::default();
+    for option in options {
+        match option.tagged()? {
+            ("qos", levels) if when.qos.is_none() => {
+                let has = |level: &u8| {
+                    levels.items().contains(&Term::Integer((*level).into()))
+                        || levels.bytes().is_some_and(|it| it.contains(level))
+                };
+                let levels =
+                    Some(Vec::from_iter((0..=2).filter(has))).filter(|it| !it.is_empty())?;
+                when.qos = (levels.len() < 3).then_some(levels);
+            }
+            ("retain", flag) if flag.text() == Some("all") => {}
+            ("retain", flag) if when.retain.is_none() => {
+                when.retain = Some(flag.text()?.parse().ok()?)
+            }
+            _ => return None,
+        }
     }
+    Some(when)
 }
 
 impl Rule {
@@ -178,23 +80,45 @@ impl Rule {
             _ => Some(topics.items().iter().map(parse_topic).collect::<Option<_>>()?),
         };
         let allows = ["deny", "allow"].iter().position(|it| permission.text() == Some(it))? == 1;
+        let when = parse_options(options);
+        let unknown = when.is_none().then(|| RuleSubject::Unknown("an unknown option".to_owned()));
         Some(Self {
             allows,
-            subject,
+            subject: unknown.map_or(subject.clone(), |it| RuleSubject::And(vec![subject, it])),
             publishes,
             subscribes,
-            has_flags: options.iter().any(excludes_packets),
+            when: when.unwrap_or_default(),
             topics,
             at: at.clone(),
         })
     }
 
+    /// The rule in words, after its location.
+    pub(super) fn quote(&self) -> String {
+        let actions = [(self.publishes, "publish"), (self.subscribes, "subscribe")]
+            .into_iter()
+            .filter(|it| it.0);
+        let topics = self
+            .topics
+            .as_ref()
+            .map(|all| Vec::from_iter(all.iter().map(|it| &*it.text)).join(", "));
+        let (effect, actions) =
+            (if self.allows { "allow" } else { "deny" }, Vec::from_iter(actions.map(|it| it.1)));
+        format!(
+            "{}: {effect} {} to {} on {}",
+            self.at,
+            self.subject,
+            actions.join(" and "),
+            topics.as_deref().unwrap_or("all topics")
+        )
+    }
+
     /// Whether it decides everything, so that EMQX never reaches a later rule.
-    pub(super) const fn is_catch_all(&self) -> bool {
+    pub(super) fn is_catch_all(&self) -> bool {
         matches!(self.subject, RuleSubject::All)
             && self.publishes
             && self.subscribes
-            && !self.has_flags
+            && self.when == AclConditions::default()
             && self.topics.is_none()
     }
 }

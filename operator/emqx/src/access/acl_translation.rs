@@ -4,11 +4,14 @@ use std::collections::BTreeSet;
 
 use broker_policy::bad_placeholders::foreign_field;
 use mqtt_protocol::topic::{has_wildcard, validate_filter};
-use operator_core::policy::check_topic;
-use operator_migration::Difference::{Different, Translated, Unsupported};
-use operator_migration::{AclRule, Audience, EXPANSION_ADVICE, Plan, RuleTopic, expand_username};
+use operator_core::policy::{check_pattern, check_topic};
+use operator_migration::Difference::{Different, LostAccess, Translated, Unsupported};
+use operator_migration::{
+    AclRule, Audience, EXPANSION_ADVICE, Plan, RuleTopic, Selector, expand_username,
+};
 
-use super::acl_rule::{Rule, RuleSubject, Topic};
+use super::acl_rule::{Rule, Topic};
+use super::acl_subject::{Alternative, exactly};
 use super::providers;
 
 /// Maximum length of a group name, less its prefix `$user:`.
@@ -24,6 +27,8 @@ pub(super) struct Clients {
     pub(super) lacks_users: bool,
     /// Whether Allow rules may apply to MqttUsers, and to external users.
     pub(super) grants: [bool; 2],
+    /// EMQX's security profile, if it is known.
+    pub(super) profile: Option<String>,
     /// The first levels with `$` that a rule allows. EMQX's wildcards may match them.
     pub(super) dollar_levels: BTreeSet<String>,
 }
@@ -31,63 +36,48 @@ pub(super) struct Clients {
 /// The clients of a rule, and whether they are exactly EMQX's.
 fn rule_audience(rule: &Rule, clients: &Clients, plan: &Plan<'_>) -> (BTreeSet<Audience>, bool) {
     let (mut audience, mut is_exact) = (BTreeSet::new(), true);
-    let mut includes = |username, client_id| {
-        let matches = rule.subject.matches(username, client_id);
-        is_exact &= matches.is_some();
-        matches.unwrap_or(!rule.allows)
-    };
-    let names = rule.subject.usernames();
-    // A pattern such as `^name$` matches no other name.
-    let is_named =
-        matches!(rule.subject, RuleSubject::Username(_) | RuleSubject::UsernameMatches(_))
-            && !names.is_empty();
-    if matches!(rule.subject, RuleSubject::All)
-        || clients.lacks_users && !is_named && includes(None, None)
+    for Alternative { username, mut selector, mut is_partial } in
+        rule.subject.alternatives(clients.profile.as_deref())
     {
-        audience.insert(Audience::Users);
-    } else if is_named || clients.lacks_users {
-        let exists = |name: &&str| clients.lacks_users || plan.users().contains_key(*name);
-        audience.extend(
-            names
-                .iter()
-                .copied()
-                .filter(exists)
-                .filter(|it| includes(Some(it), None))
-                .map(|it| Audience::User(it.to_owned())),
-        );
-    } else {
-        let users = plan
-            .users()
-            .iter()
-            .filter(|(name, user)| includes(Some(name), user.client_id.as_deref()));
-        audience.extend(users.map(|(name, _)| Audience::User(name.clone())));
-        if audience.len() == plan.users().len() && !rule.allows {
-            audience = [Audience::Users].into();
+        let is_short = |name: &String| {
+            name.chars().count() <= NAME_CHARACTERS_MAX && !name.contains(char::is_control)
+        };
+        let named = username.clone().filter(|it| selector == Selector::default() && is_short(it));
+        if let Some(name) = username.filter(|_| named.is_none()) {
+            let pattern = exactly(&name);
+            is_partial |= pattern.is_none() || selector.username_pattern.is_some();
+            selector.username_pattern = pattern;
+        }
+        is_exact &= !is_partial;
+        if is_partial && rule.allows {
+            continue;
+        }
+        // A Deny must also cover the users and identity providers that are added after the import.
+        let has_external = clients.has_external || !rule.allows;
+        match named {
+            Some(name) => {
+                let exists = plan.users().contains_key(&name);
+                audience.extend(
+                    (has_external && !exists).then(|| Audience::ExternalUser(name.clone())),
+                );
+                audience.extend(
+                    (exists || clients.lacks_users || !rule.allows).then_some(Audience::User(name)),
+                );
+            }
+            None if selector != Selector::default() => {
+                _ = audience.insert(Audience::Clients(selector))
+            }
+            None => audience.extend(
+                [Audience::Users].into_iter().chain(has_external.then_some(Audience::External)),
+            ),
         }
     }
-    // A Deny must also cover the users and identity providers that are added after the import.
-    if !rule.allows && !audience.contains(&Audience::Users) {
-        let later = names.iter().filter(|name| !plan.users().contains_key(**name));
-        let later = later.filter(|name| includes(Some(name), None));
-        audience.extend(later.map(|name| Audience::User((*name).to_owned())));
-    }
-    let has_external = clients.has_external || !rule.allows;
-    if has_external && !is_named && includes(None, None) {
-        audience.insert(Audience::External);
-    } else if has_external {
-        for name in names
-            .into_iter()
-            .filter(|name| !plan.users().contains_key(*name) && includes(Some(name), None))
-        {
-            match name.chars().count() <= NAME_CHARACTERS_MAX && !name.contains(char::is_control) {
-                true => audience.insert(Audience::ExternalUser(name.to_owned())),
-                false => !rule.allows && audience.insert(Audience::External),
-            };
-        }
-    }
-    let is_external =
-        |who: &Audience| matches!(who, Audience::External | Audience::ExternalUser(_));
-    audience.retain(|who| !rule.allows || clients.grants[usize::from(is_external(who))]);
+    audience.retain(|who| match who {
+        _ if !rule.allows => true,
+        Audience::Clients(_) => clients.grants == [true; 2],
+        Audience::External | Audience::ExternalUser(_) => clients.grants[1],
+        _ => clients.grants[0],
+    });
     (audience, is_exact)
 }
 
@@ -180,6 +170,18 @@ fn usernames(audience: &BTreeSet<Audience>, plan: &Plan<'_>) -> Vec<(Audience, S
             plan.users().keys().map(|name| (Audience::User(name.clone()), name.clone())).collect()
         }
         Audience::User(name) | Audience::ExternalUser(name) => vec![(who.clone(), name.clone())],
+        Audience::Clients(Selector {
+            client_id: None,
+            client_id_pattern: None,
+            username_pattern: Some(pattern),
+        }) => {
+            let regex = check_pattern(pattern).ok();
+            let names = plan
+                .users()
+                .keys()
+                .filter(|name| regex.as_ref().is_some_and(|it| it.is_match(name.as_bytes())));
+            names.map(|name| (Audience::User(name.clone()), name.clone())).collect()
+        }
         _ => Vec::new(),
     };
     audience.iter().flat_map(of).collect()
@@ -202,19 +204,14 @@ fn report_deny_difference(rule: &Rule, plan: &mut Plan<'_>) {
 
 /// Adds a rule after those before it. Returns whether it denies a filter that starts with a wildcard.
 pub(super) fn translate_rule(rule: &Rule, clients: &Clients, plan: &mut Plan<'_>) -> bool {
-    if rule.has_flags
-        && rule.allows
-        && !plan.may_omit_limit(
-            "a rule's qos and retain conditions",
-            "these Allow rules are",
-            &rule.at,
-        )
-    {
-        return false;
-    }
     let (audience, mut is_exact) = rule_audience(rule, clients, plan);
-    let mut covers_new_users =
-        clients.lacks_users || audience.contains(&Audience::Users) || !rule.subject.has_pattern();
+    let mut covers_new_users = true;
+    let has_unknown_names = audience.iter().any(|who| match who {
+        Audience::Clients(it) => {
+            clients.has_external || it.client_id.is_some() || it.client_id_pattern.is_some()
+        }
+        _ => *who == Audience::External,
+    });
     let everything = ["#", "$SYS/#"].map(|text| Topic { text: text.to_owned(), is_literal: false });
     let (mut all, mut denies_any_root) = (Vec::new(), false);
     for topic in rule.topics.as_deref().unwrap_or(&everything) {
@@ -226,8 +223,11 @@ pub(super) fn translate_rule(rule: &Rule, clients: &Clients, plan: &mut Plan<'_>
                 let Some(text) = expand_username(&topic.text, &name) else { continue };
                 let (topics, is_same) =
                     translate_topics(rule, &Topic { text, is_literal: false }, clients);
-                plan.add_rule(AclRule { allows: true, audience: [who].into(), topics });
-                is_expanded = is_same && !audience.contains(&Audience::External);
+                plan.add_rule_when(
+                    AclRule { allows: true, audience: [who].into(), topics },
+                    &rule.when,
+                );
+                is_expanded = is_same && !has_unknown_names;
             }
         }
         is_exact &= is_same || is_expanded;
@@ -245,8 +245,8 @@ pub(super) fn translate_rule(rule: &Rule, clients: &Clients, plan: &mut Plan<'_>
         let text = "These Allow rules do not apply to an identity provider's users whose names contain /, + or #. Write MqttAcls for them";
         plan.report_line(Different, text, &rule.at);
     }
-    plan.add_rule(AclRule { allows: rule.allows, audience, topics: all });
-    let (kind, text) = match (is_exact && (rule.allows || !rule.has_flags), rule.allows) {
+    plan.add_rule_when(AclRule { allows: rule.allows, audience, topics: all }, &rule.when);
+    let (kind, text) = match (is_exact, rule.allows) {
         (true, _) => (Translated, "ACL rules"),
         (false, true) => (
             Unsupported,
@@ -258,5 +258,13 @@ pub(super) fn translate_rule(rule: &Rule, clients: &Clients, plan: &mut Plan<'_>
         ),
     };
     plan.report_line(kind, text, &rule.at);
+    // No device has a loopback address, which the stock rules allow.
+    if !is_exact && rule.subject.to_string() != "ipaddr 127.0.0.1" {
+        plan.report.entry_for(
+            LostAccess,
+            "The clients of these rules may have less access than before",
+            rule.quote(),
+        );
+    }
     denies_any_root
 }

@@ -3,14 +3,15 @@
 use std::collections::BTreeSet;
 
 use broker_config::TemplatePurpose;
-use operator_migration::Difference::{Different, Translated, Unsupported, Wider};
+use operator_migration::Difference::{Different, LostAccess, Translated, Unsupported, Wider};
 use operator_migration::{AclRule, Audience, Error, Location, NodeValue, Plan, RuleTopic, Setting};
 use serde_json::json;
 
-use super::acl_rule::{Rule, RuleSubject, parse_file};
+use super::acl_rule::{Rule, parse_file};
+use super::acl_subject::RuleSubject;
 use super::acl_translation::{self, Clients};
 use super::providers::{has_login_acls, has_provider};
-use super::{acl_files, http, is_acl_file};
+use super::{acl_files, database, http, is_acl_file};
 use crate::config::container_path;
 use crate::erlang::Term;
 use crate::remote::Remote;
@@ -150,7 +151,7 @@ fn authorizer_steps<'a>(
                 continue;
             }
             "postgresql" | "mysql" => Err(
-                "Return the rules as the column acl of the identity provider's query, and add it to emqxFields",
+                "Return the rules as JSON in the column acl of the identity provider's query, and add it to emqxFields",
             ),
             "redis" => Err(
                 "A Redis identity provider reads the mqtt_acl: hash beside each mqtt_user: hash",
@@ -408,6 +409,7 @@ pub(super) fn import_authorization(
         has_external,
         lacks_users,
         grants: [true; 2],
+        profile: source.profile.clone(),
         dollar_levels: dollar_levels(&steps),
     };
     add_privileges(superusers, publishers, &clients, plan);
@@ -420,8 +422,22 @@ pub(super) fn import_authorization(
         has_rules: false,
         has_service: false,
     };
-    let (mut allows_rest, mut is_over) = (allows_unmatched(source, &section, plan)?, false);
-    for step in &steps {
+    let by_default = allows_unmatched(source, &section, plan)?;
+    let allows_rest = translate_steps(source, &steps, &mut chain, has_users, plan)?;
+    chain.finish(&section, allows_rest.unwrap_or(by_default), plan)
+}
+
+/// Returns the decision of a rule that decides everything, if there is one.
+fn translate_steps(
+    source: &Source<'_>,
+    steps: &[Step<'_>],
+    chain: &mut Chain,
+    has_users: bool,
+    plan: &mut Plan<'_>,
+) -> Result<Option<bool>, Error> {
+    let mut allows_rest = None;
+    for step in steps {
+        let is_over = allows_rest.is_some();
         match step {
             Step::Unknown(setting, _) if chain.is_overridden_by(setting, is_over, plan) => {
                 plan.remark(Wider, REDIS_COMES_FIRST, setting);
@@ -437,12 +453,14 @@ pub(super) fn import_authorization(
                 setting,
             ),
             Step::Rule(rule) if rule.is_catch_all() => {
-                (allows_rest, is_over) = (rule.allows, true);
+                allows_rest = Some(rule.allows);
                 plan.report_line(Translated, "ACL rules", &rule.at);
             }
             Step::Rule(rule) => {
                 if rule.allows && chain.clients.has_external && !chain.clients.grants[1] {
-                    plan.report_line(Unsupported, "These Allow rules follow an authoriser that could deny, so they do not apply to external users", &rule.at);
+                    let text = "These Allow rules follow an authoriser that could deny, so they do not apply to external users";
+                    plan.report_line(Unsupported, text, &rule.at);
+                    plan.report.entry_for(LostAccess, text, rule.quote());
                 }
                 chain.denies_any_root |=
                     acl_translation::translate_rule(rule, &chain.clients, plan);
@@ -451,7 +469,17 @@ pub(super) fn import_authorization(
             Step::Service(setting) => {
                 chain.push_http_authorizer(source, setting, has_users, plan)?
             }
+            Step::Unknown(setting, _)
+                if chain.clients.grants[1]
+                    && !chain.has_service
+                    && database::add_authorizer(source, setting, plan)? =>
+            {
+                chain.has_rules = true;
+                chain.omit_authorizer([has_users, false], setting, plan);
+            }
             Step::Unknown(setting, advice) => {
+                let text = "Clients lose the permissions that these authorisers grant";
+                plan.report.entry_for(LostAccess, text, setting.describe());
                 plan.remark(
                     Unsupported,
                     &format!("The rules of these authorisers are not imported. {advice}"),
@@ -461,5 +489,5 @@ pub(super) fn import_authorization(
             }
         }
     }
-    chain.finish(&section, allows_rest, plan)
+    Ok(allows_rest)
 }

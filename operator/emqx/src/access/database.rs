@@ -1,13 +1,13 @@
 //! Translates the PostgreSQL, MySQL and Redis authenticators.
 
 use operator_migration::Difference::{Different, Unsupported, Wider};
-use operator_migration::{Error, Password, Plan};
+use operator_migration::{Error, Password, Plan, Setting};
 use serde_json::json;
 
 use super::authentication::Provider;
 use super::users::Scheme;
-use crate::is_enabled;
 use crate::remote::Remote;
+use crate::{Source, is_enabled};
 
 /// The fields that EMQX reads. Dunlin knows more, such as `username`, which renames the client.
 const FIELDS: [&str; 5] =
@@ -38,11 +38,7 @@ pub(super) fn database_provider(
         "mysql" => ("query", "?"),
         _ => ("query", "$1"),
     };
-    let query = setting
-        .required_text(key)?
-        .replace("'${username}'", "${username}")
-        .replace("\"${username}\"", "${username}");
-    let query = query.trim().trim_end_matches(';').replace("${username}", parameter);
+    let query = with_parameter(setting.required_text(key)?, parameter);
     if query.contains("${") || !query.contains(parameter) {
         return Ok(Err("Select the user by ${username} alone"));
     }
@@ -71,6 +67,54 @@ pub(super) fn database_provider(
     }
     // EMQX queries the database at each login, so a deleted user is rejected at once.
     Ok(Ok(json!({backend: fields, "hashScheme": scheme, "emqxFields": names, "cache": "0s"})))
+}
+
+fn with_parameter(query: &str, parameter: &str) -> String {
+    let query =
+        query.replace("'${username}'", "${username}").replace("\"${username}\"", "${username}");
+    query.trim().trim_end_matches(';').replace("${username}", parameter)
+}
+
+/// Makes the only identity provider return the rows of a PostgreSQL authoriser as each login's ACL.
+/// Returns whether that is possible. MySQL does not keep the order of aggregated rows.
+pub(super) fn add_authorizer(
+    source: &Source<'_>,
+    setting: &Setting<'_>,
+    plan: &mut Plan<'_>,
+) -> Result<bool, Error> {
+    if setting.get("type").text().ok().flatten() != Some("postgresql") {
+        return Ok(false);
+    }
+    let rules = with_parameter(setting.required_text("query")?, "$1");
+    let is_same = |other: &Setting<'_>| {
+        ["server", "database", "username"]
+            .iter()
+            .all(|key| setting.get(key).text().ok() == other.get(key).text().ok())
+    };
+    let authenticators = source.config.root().get("authentication").items();
+    let Some([provider]) = plan.spec["authentication"].as_array_mut().map(Vec::as_mut_slice) else {
+        return Ok(false);
+    };
+    let Some(login) = provider["postgresql"]["query"].as_str() else { return Ok(false) };
+    if rules.contains("${")
+        || login.contains(" AS acl FROM ")
+        || authenticators.len() != 1
+        || !is_same(&authenticators[0])
+    {
+        return Ok(false);
+    }
+    // EMQX ignores other columns, such as those of `SELECT *`.
+    let fields = ["permission", "action", "topic", "qos", "retain"]
+        .map(|it| format!("'{it}', to_json(rule)->'{it}'"))
+        .join(", ");
+    let query = format!(
+        "SELECT login.*, (SELECT json_agg(json_build_object({fields}))::text FROM ({rules}\n) rule) AS acl FROM ({login}\n) login"
+    );
+    provider["postgresql"]["query"] = query.into();
+    provider["emqxFields"].as_array_mut().into_iter().for_each(|names| names.push("acl".into()));
+    let text = "The rules of these authorisers are read with each login and revalidation, not for each topic. Their Deny rules come first, and their Allow rules last";
+    plan.remark(Different, text, setting);
+    Ok(true)
 }
 
 /// Whether a Redis authoriser reads the hash that Dunlin reads beside each user's `key`.

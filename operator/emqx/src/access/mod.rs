@@ -2,6 +2,7 @@
 
 mod acl_files;
 mod acl_rule;
+mod acl_subject;
 mod acl_translation;
 mod api_keys;
 mod authentication;
@@ -46,15 +47,11 @@ pub(crate) fn import_access(
     // A client that chooses its ID could take over another's session, or its `%c` topics.
     match users::replaces_client_id(source)? {
         Some((setting, true))
-            if plan.spec["authentication"].is_null() && !plan.options.accepts_wider =>
+            if plan.spec["authentication"].is_null() && !plan.accepts(users::OTHERS_CLIENT_ID) =>
         {
             plan.remark(Different, "Dunlin does not replace client IDs, so each user must send its username as its client ID. Set clientIDs on each MqttUser that you add. To allow any, add --accept-wider", &setting);
         }
-        Some((setting, _)) => plan.remark(
-            Wider,
-            "Dunlin does not replace client IDs, so a client can use another's",
-            &setting,
-        ),
+        Some((setting, _)) => plan.remark(Wider, users::OTHERS_CLIENT_ID, &setting),
         None => {}
     }
     let publishers = api_keys::import_api_keys(source, listeners, plan)?;

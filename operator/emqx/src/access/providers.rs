@@ -14,7 +14,12 @@ pub(super) fn has_provider(plan: &Plan<'_>, kind: &str) -> bool {
 
 /// Whether a login can bring its own ACL, which EMQX checks before every authoriser.
 pub(super) fn has_login_acls(plan: &Plan<'_>) -> bool {
-    has_provider(plan, "jwt") || has_provider(plan, "httpTemplate")
+    let reads_acl = |it: &Value| {
+        it["postgresql"]["query"].as_str().is_some_and(|it| it.contains(" AS acl FROM "))
+    };
+    has_provider(plan, "jwt")
+        || has_provider(plan, "httpTemplate")
+        || planned_providers(plan).any(reads_acl)
 }
 
 /// Whether every provider reads the client attributes that its authenticator gives EMQX.

@@ -8,6 +8,8 @@ use super::user_file::{self, Row, is_user_file};
 use crate::Source;
 use crate::erlang::Term;
 
+pub(super) const OTHERS_CLIENT_ID: &str =
+    "Dunlin does not replace client IDs, so a client can use another's";
 const DEFAULT_FILE: &str = "${EMQX_ETC_DIR}/auth-built-in-db-bootstrap.csv";
 
 /// How an authenticator hashes passwords.
@@ -187,7 +189,7 @@ pub(super) fn import_users(
     }
     let pins_client_id = by_client_id
         || replaces_client_id(source)?
-            .is_some_and(|(_, is_username)| is_username && !plan.options.accepts_wider);
+            .is_some_and(|(_, is_username)| is_username && !plan.accepts(OTHERS_CLIENT_ID));
     let mut rows = exported_users(source, plan)?;
     let bootstrap = source.find_file(file.text_or(DEFAULT_FILE)?)?;
     let lacks_file = bootstrap.is_none() && !file.text_or("")?.is_empty();

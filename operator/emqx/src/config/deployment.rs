@@ -1,4 +1,4 @@
-//! Finds how EMQX is deployed: by a Compose file or an `EMQX` resource.
+//! Finds how EMQX is deployed: by a Compose file, an `EMQX` resource, or another [`workload`].
 
 use std::collections::BTreeSet;
 
@@ -8,7 +8,7 @@ use operator_migration::{Error, Input, Location, Plan};
 use serde_json::Value;
 
 use super::variables::Variables;
-use super::{compose, overrides, resource};
+use super::{compose, overrides, resource, workload};
 
 /// The configuration inside a resource.
 pub(super) struct InlineConfig {
@@ -87,7 +87,6 @@ pub(super) fn read_deployment(
             overrides::report_compose_files(input, name, service.0, plan);
             compose::read_service(input, name, service, document, plan)
         }
-        _ => Err(Location::of_file(name)
-            .error("it has no EMQX resource, and no Compose service with an emqx image")),
+        _ => workload::read_workload(input, name, &documents, plan),
     }
 }

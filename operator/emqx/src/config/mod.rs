@@ -12,6 +12,7 @@ mod paths;
 mod resource;
 mod variables;
 mod version;
+mod workload;
 
 use operator_migration::Difference::{Different, Note, Unsupported};
 use operator_migration::yaml::is_yaml;
@@ -66,7 +67,8 @@ fn kind_of(input: &Input<'_>, name: &str) -> Option<Kind> {
         return Some(Kind::Archive);
     }
     if is_yaml(name) {
-        return deploys_emqx(input, name).then_some(Kind::Deployment);
+        return (deploys_emqx(input, name) || workload::runs_emqx(input, name))
+            .then_some(Kind::Deployment);
     }
     let text = input.text(name).ok()?;
     let mut lines = text.lines().map(|line| line.trim_start().trim_start_matches("export "));
@@ -100,6 +102,7 @@ pub fn is_emqx_input(input: &Input<'_>) -> bool {
                 || archive::is_export(name)
                 || is_env_file(input, name)
                 || deploys_emqx(input, name)
+                || workload::runs_emqx(input, name)
                 || file_name(name) == "acl.conf" && kind_of(input, name).is_some()
         }),
     }
@@ -122,7 +125,10 @@ pub(crate) fn load<'a>(
         _ => input.topmost(input.names().filter(|name| is_candidate(name))),
     };
     let mut read = Vec::new();
-    let deployed = choose(&input, Kind::Deployment, &|name| deploys_emqx(&input, name))?;
+    let deployed = match choose(&input, Kind::Deployment, &|name| deploys_emqx(&input, name))? {
+        None => choose(&input, Kind::Deployment, &|name| workload::runs_emqx(&input, name))?,
+        found => found,
+    };
     let parse = |name| deployment::read_deployment(&mut input, name, plan);
     let mut deployment = deployed.as_deref().map(parse).transpose()?;
     if deployment.is_none()
@@ -141,12 +147,7 @@ pub(crate) fn load<'a>(
         archive::check_single_export(&input, name)?;
     }
     let exported = archive.map(|name| archive::unpack(&mut input, &name)).transpose()?;
-    if let Some(name) = layers[2]
-        .as_ref()
-        .filter(|_| deployed.is_some() && !input.is_mounted(&format!("{HOME}/{}", LAYERS[2])))
-    {
-        plan.report.entry_for(Different, UNMOUNTED, name);
-    }
+    report_unmounted(&input, layers[2].as_deref().filter(|_| deployed.is_some()), plan);
     let has_node = deployment.is_some() || layers[2].is_some();
     let deployment = deployment.unwrap_or_default();
     let in_export =
@@ -158,7 +159,8 @@ pub(crate) fn load<'a>(
     let Deployment { variables, config: inline, image, service, files, .. } = deployment;
     let tagged = version::image_version(&image);
     check_version(tagged.is_some_and(|major| major < 5), deployed.as_deref())?;
-    let version = version::detect_version(&input, &image, exported.as_deref(), plan);
+    let (version, profile) =
+        version::detect_version(&input, (&image, &variables), exported.as_deref(), plan);
     read.extend(deployed);
     let is_version_known = tagged.is_some();
     let mut reader = Reader { input: &input, variables: &variables, read, is_version_known };
@@ -174,6 +176,7 @@ pub(crate) fn load<'a>(
         config,
         is_complete: false,
         version,
+        profile,
         parsed_files,
         tables,
         guessed_files: Default::default(),
@@ -181,6 +184,12 @@ pub(crate) fn load<'a>(
     source.is_complete =
         check_completeness(&source, gaps, (!is_alone).then_some(&variables), plan) && has_node;
     Ok((source, service))
+}
+
+fn report_unmounted(input: &Input<'_>, main_file: Option<&str>, plan: &mut Plan<'_>) {
+    if let Some(name) = main_file.filter(|_| !input.is_mounted(&format!("{HOME}/{}", LAYERS[2]))) {
+        plan.report.entry_for(Different, UNMOUNTED, name);
+    }
 }
 
 /// Reports the `gaps`. With the `variables` that were read, it looks for more in the other files.

@@ -64,7 +64,7 @@ fn find_endpoint<'a>(
     };
     let name = setting.required_text("connector")?;
     Ok(find("connectors", name).map(|connector| {
-        let parameters = setting.get("parameters");
+        let parameters = setting.get("parameters").or(setting.get("kafka"));
         Endpoint {
             kind,
             name: object_name(&format!("{kind}-{name}")),
@@ -78,6 +78,15 @@ fn find_endpoint<'a>(
 /// EMQX also accepts a dot before a field's name.
 fn normalize_template(text: &str) -> String {
     text.replace("${.}", "\0").replace("${.", "${").replace('\0', "${.}")
+}
+
+/// EMQX sends a message's `id` as a string, and `SELECT *` has a number.
+fn with_text_id(sql: &str) -> String {
+    let words = Vec::from_iter(sql.split_whitespace().take(3)).join(" ");
+    match words.eq_ignore_ascii_case("select * from") {
+        true => sql.replacen('*', "*, str(id) AS id", 1),
+        false => sql.to_owned(),
+    }
 }
 
 /// Whether the rule selects the fields of a template.
@@ -215,6 +224,12 @@ fn report_missed(query: &Query, actions: &[Value], rule: &Setting<'_>, plan: &mu
             "The events of these rules omit payloads over 64 KiB. To keep those, select the messages' topics",
         ),
         (
+            query.matches_topic("$events/message_dropped")
+                && query.matches_topic("$events/client_connected")
+                && !reads(&[Event::Acked]),
+            "A wildcard does not select $events/message_delivered or $events/message_acked. Add them to FROM in these rules",
+        ),
+        (
             query.filters().iter().any(|it| it.starts_with('$'))
                 && topics.any(|it| it.as_str().is_some_and(|it| it.starts_with("${"))),
             "A placeholder cannot start a topic with $, so these rules turn such messages into dead letters. Write the first level into the action's topic, or use an MqttBridge's topics",
@@ -276,6 +291,11 @@ impl Integrations<'_, '_> {
             return Ok(Err("None of their actions is supported".to_owned()));
         }
         report_missed(&query, &actions, rule, self.plan);
+        let sends_all = actions
+            .iter()
+            .any(|it| it["sink"]["method"].is_string() && it["sink"]["body"].is_null());
+        let guarded =
+            if sends_all && !sql.contains("$events/") { with_text_id(&guarded) } else { guarded };
         if tests_username(sql) {
             self.plan.username_restrictions.push(rule.describe());
             let text = "These rules test the username. A message of the publish API has its API key as its username, and none in EMQX";

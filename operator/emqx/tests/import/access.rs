@@ -27,14 +27,18 @@ fn the_stock_acl_file_denies_everything_at_once_but_not_shared_subscriptions() {
 }
 
 #[test]
-fn a_username_pattern_covers_the_imported_users_and_says_so() {
+fn a_username_pattern_also_covers_external_users() {
     let (conf, acl) =
         (format!("authentication = {BUILT_IN}"), r#"{deny, {user, {re, "^pump-"}}, all, ["a"]}."#);
     let users = "user_id,password\npump-1,pw\nann,pw";
     let there = imported(&[("emqx.conf", &conf), ("acl.conf", acl), ("users.csv", users)]);
     let may = |name| policy(&there).authorizer(Some(name), "c").allows(Publish, "a");
     assert!(may("ann") && !may("pump-1"));
-    assert_says(&there, Different, &["Add new users to their MqttAcls", "acl.conf:1"]);
+    let web = ExternalUser { source: "web".into(), ..ExternalUser::default() };
+    let rules = r#"{allow, {user, {re, "^pump-"}}, all, ["a"]}. {deny, all}."#;
+    let there = imported(&[("acl.conf", rules)]);
+    let may = |name| policy(&there).authorizer(Some(&web.stored_name(name)), "c");
+    assert!(may("pump-2").allows(Publish, "a") && !may("bob").allows(Publish, "a"));
 }
 
 #[test]

@@ -2,6 +2,7 @@
 
 use broker_policy::external_user::ExternalUser;
 use broker_policy::{Action, Policy};
+use mqtt_protocol::types::QoS;
 use proptest::collection::vec;
 use proptest::prelude::*;
 use proptest::sample::select;
@@ -21,11 +22,11 @@ const WHO: [&str; 11] = [
     r#"{username, {re, "^ab$"}}"#,
     r#"{username, {re, "^a"}}"#,
     r#"{clientid, "b"}"#,
-    r#"{ipaddr, "10.0.0.0/8"}"#,
+    r#"{'or', [{user, "ab"}, {clientid, {re, "^b.?$"}}]}"#,
     r#"{'and', [{user, "a"}, {clientid, "b"}]}"#,
-    r#"{'and', [{user, "x"}, {ipaddr, "10.0.0.0/8"}]}"#,
     r#"{'or', [{user, "a"}, {user, "x"}]}"#,
-    r#"{'or', [{user, "ab"}, {clientid, "b"}]}"#,
+    r#"{'and', [{user, "x"}, {ipaddr, "10.0.0.0/8"}]}"#,
+    r#"{ipaddr, "10.0.0.0/8"}"#,
 ];
 /// The keys of the built-in database in the order that EMQX asks, each with its index in [`WHO`].
 const KEYS: [(&str, usize); 4] =
@@ -148,11 +149,11 @@ impl Rule {
             name == "ab",
             name.starts_with('a'),
             is_b,
-            meets,
-            name == "a" && is_b,
-            name == "x" && meets,
-            name == "a" || name == "x",
             name == "ab" || is_b,
+            name == "a" && is_b,
+            name == "a" || name == "x",
+            name == "x" && meets,
+            meets,
         ];
         let action = [it.is_publish, !it.is_publish, true, it.is_publish && meets, meets];
         let has_topic = |filter: &str| match filter.strip_prefix("eq ") {
@@ -272,24 +273,24 @@ fn compare(
         for client_id in ["b", "c", "b/c"] {
             let authorizer = policy.authorizer(Some(&stored), client_id);
             for &(is_publish, topic) in &questions {
-                let subscribes =
-                    |prefix| authorizer.allows(Action::Subscribe, &format!("{prefix}{topic}"));
-                let here = match is_publish {
-                    true => match topic.strip_prefix("$delayed/1/") {
-                        Some(topic) => {
-                            authorizer.allows(Action::Publish, topic)
-                                && authorizer.delay_denial(1, topic).is_none()
-                        }
-                        None => authorizer.allows(Action::Publish, topic),
-                    },
-                    false => subscribes("") || subscribes("$share/g/"),
-                };
-                if is_later && !here {
-                    continue;
-                }
                 for [meets_conditions, wildcards_match_dollar] in
                     [[false; 2], [true, false], [false, true], [true; 2]]
                 {
+                    let qos = if meets_conditions { QoS::AtLeastOnce } else { QoS::AtMostOnce };
+                    let subscribes =
+                        |prefix| authorizer.allows_subscription(&format!("{prefix}{topic}"), qos);
+                    let publishes =
+                        |topic| !authorizer.denies(Action::Publish, topic, qos, meets_conditions);
+                    let here = match (is_publish, topic.strip_prefix("$delayed/1/")) {
+                        (true, Some(topic)) => {
+                            publishes(topic) && authorizer.delay_denial(1, topic).is_none()
+                        }
+                        (true, None) => publishes(topic),
+                        (false, _) => subscribes("") || subscribes("$share/g/"),
+                    };
+                    if is_later && !here {
+                        continue;
+                    }
                     let request = Request {
                         username,
                         client_id,
@@ -325,7 +326,7 @@ proptest! {
 
     #[test]
     fn ordinary_rules_decide_the_same_about_ordinary_topics(
-        authorizers in authorizers(4, 3, 10),
+        authorizers in authorizers(9, ACTIONS.len(), 10),
         no_match in select(vec!["allow", "deny"]),
         chain in any::<(bool, bool)>(),
     ) {

@@ -240,7 +240,7 @@ fn unmatched_topics_are_denied_by_default_since_emqx_6() {
 }
 
 #[test]
-fn emqx_6_stops_the_import_because_its_restrictions_are_unknown() {
+fn only_the_new_restrictions_of_emqx_6_stop_the_import() {
     for file in [
         ("compose.yaml", "services: {a: {image: 'emqx/emqx:6.3.1'}}"),
         ("emqx.env", "EMQX_SECURITY_PROFILE=hardened"),
@@ -248,11 +248,14 @@ fn emqx_6_stops_the_import_because_its_restrictions_are_unknown() {
         ("base.hocon", "mqtt.namespace_as_mountpoint = true"),
         ("base.hocon", "node.default_listener_address = loopback"),
     ] {
-        assert!(error(&[("emqx.conf", ""), file]).contains("EMQX 6 has added"), "{file:?}");
+        assert!(
+            error(&[("emqx.conf", ""), file]).contains("of EMQX 6 add restrictions"),
+            "{file:?}"
+        );
     }
     let compose = ("compose.yaml", "services: {a: {image: 'emqx:${V}'}}");
     assert!(error(&[compose, (".env", "V=5.8.6"), (".env.prod", "V=6.3.2")]).contains(".env.prod"));
-    for tag in ["v1", "20260901"] {
+    for tag in ["v1", "20260901", "6.2.1"] {
         imported(&[compose, (".env", &format!("V={tag}"))]);
     }
 }

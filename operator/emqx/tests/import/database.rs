@@ -25,6 +25,23 @@ fn a_database_keeps_its_query_and_its_hash_scheme() {
 }
 
 #[test]
+fn the_login_query_also_returns_the_rows_of_a_postgresql_authorizer() {
+    let conf = r#"authentication {
+        mechanism = password_based, backend = postgresql, server = db, database = mqtt
+        query = "SELECT password_hash FROM users WHERE name = ${username}"
+    }
+    authorization {no_match = deny, sources = [{type = postgresql, server = db, database = mqtt
+        query = "SELECT action, permission, topic FROM acl WHERE name = ${username}"}]}"#;
+    let provider = &spec(&imported(&[("emqx.conf", conf)]))["authentication"][0];
+    let query = provider["postgresql"]["query"].as_str().unwrap();
+    assert!(
+        query.contains("topic FROM acl WHERE name = $1") && query.contains("AS acl"),
+        "{query}"
+    );
+    assert!(provider["emqxFields"].as_array().unwrap().contains(&"acl".into()));
+}
+
+#[test]
 fn a_provider_reads_only_the_fields_that_emqx_reads() {
     let import =
         |settings: &str| imported(&[("emqx.conf", &format!("authentication {{{settings}}}"))]);

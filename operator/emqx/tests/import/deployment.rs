@@ -237,7 +237,7 @@ fn the_default_rules_are_assumed_only_without_any_acl_file() {
 
 #[test]
 fn an_unread_protocol_variable_and_the_listeners_that_are_then_assumed_are_reported() {
-    let values = "emqxConfig: {EMQX_MQTT__USE_USERNAME_AS_CLIENTID: true}";
+    let values = "config: {EMQX_MQTT__USE_USERNAME_AS_CLIENTID: true}";
     let there = imported(&[("cluster.hocon", ""), ("values.yaml", values)]);
     assert_says(&there, Unsupported, &["values.yaml:1"]);
     assert_says(&there, Different, &["(default) listeners.tcp.default"]);

@@ -16,6 +16,7 @@ mod resource;
 mod tls;
 mod unread_files;
 mod users;
+mod workload;
 
 use std::collections::BTreeMap;
 

@@ -1,7 +1,8 @@
 //! File RBAC: passwords, and a property test against a model of its permissions.
 
 use broker_policy::{Action, Policy};
-use operator_migration::Difference::{Different, Translated, Unsupported, Wider};
+use mqtt_protocol::types::QoS;
+use operator_migration::Difference::{Different, Unsupported};
 use proptest::collection::vec;
 use proptest::prelude::*;
 use proptest::sample::select;
@@ -106,7 +107,7 @@ fn the_whitespace_around_a_name_password_or_topic_is_part_of_it() {
     }
     let shared =
         credentials("pw", &[vec![0]], &[vec![("t", "ALL", "<shared-group># </shared-group>")]]);
-    assert!(!import(&shared).authorizer(Some("a"), "c").allows(Action::Subscribe, "t"));
+    assert!(!import(&shared).authorizer(Some("a"), "c").allows(Action::Subscribe, "$share/g/t"));
 }
 
 #[test]
@@ -135,17 +136,37 @@ fn a_username_within_a_level_covers_the_imported_users_and_says_so() {
 }
 
 #[test]
-fn a_permission_with_a_condition_is_omitted_unless_the_user_accepts_it() {
-    let text = credentials(HASH, &[vec![0]], &[vec![("a", "ALL", CONDITIONS[2])]]);
-    for accepts_wider in [false, true] {
-        let there = try_import(&[("credentials.xml", &text)], accepts_wider).unwrap();
+fn a_permission_keeps_its_conditions() {
+    // Publish, retain, publish and subscribe at QoS 1, subscribe, and in the groups g and other.
+    for (condition, expected) in [
+        (CONDITIONS[1], "yynnyyy"),
+        (CONDITIONS[2], "ynyyyyy"),
+        (CONDITIONS[3], "yyyyynn"),
+        (CONDITIONS[4], "yyyyyny"),
+        ("<shared-subscription>SHARED</shared-subscription><qos>ONE_TWO</qos>", "nnynnnn"),
+    ] {
+        let there = imported(&[(
+            "credentials.xml",
+            &credentials(HASH, &[vec![0]], &[vec![("a", "ALL", condition)]]),
+        )]);
         let client = policy(&there).authorizer(Some("a"), "c");
-        assert_eq!(
-            [Action::Subscribe, Action::Publish].map(|it| client.allows(it, "a")),
-            [true, accepts_wider]
+        let (publish, subscribe, zero, one) =
+            (Action::Publish, Action::Subscribe, QoS::AtMostOnce, QoS::AtLeastOnce);
+        let attempts = [
+            (publish, "a", zero, false),
+            (publish, "a", zero, true),
+            (publish, "a", one, false),
+            (subscribe, "a", one, false),
+            (subscribe, "a", zero, false),
+            (subscribe, "$share/g/a", zero, false),
+            (subscribe, "$share/other/a", zero, false),
+        ];
+        let got = attempts.map(
+            |(action, topic, qos, retain)| {
+                if client.denies(action, topic, qos, retain) { 'n' } else { 'y' }
+            },
         );
-        assert_says(&there, if accepts_wider { Wider } else { Unsupported }, "credentials.xml:2");
-        assert!(!there.report.bullets(Translated, 99).contains("permission"));
+        assert_eq!(String::from_iter(got), expected, "{condition}");
     }
 }
 
@@ -160,18 +181,20 @@ fn covers(filter: &[&str], topic: &[&str]) -> bool {
     }
 }
 
-/// Whether HiveMQ allows the action with every QoS, RETAIN flag and share name.
+/// Whether HiveMQ allows the action at QoS 1, with RETAIN, and with or without the share name `g`.
 fn allows(
     (filter, activity, condition): Permission,
     [name, id]: [&str; 2],
     action: Action,
-    topic: &str,
+    (topic, is_shared): (&str, bool),
 ) -> bool {
     let filter = filter.replace("${{username}}", name).replace("${{clientid}}", id);
     let (own, ignored) =
         if action == Action::Publish { ("PUBLISH", "<shared") } else { ("SUBSCRIBE", "<retain") };
     [own, "ALL"].contains(&activity)
-        && (condition.is_empty() || condition.starts_with(ignored))
+        && (condition.is_empty()
+            || condition.starts_with(ignored)
+            || !is_shared && condition.starts_with("<shared"))
         && covers(&Vec::from_iter(filter.split('/')), &Vec::from_iter(topic.split('/')))
 }
 
@@ -196,14 +219,15 @@ proptest! {
             let client = policy.authorizer(Some(name), id);
             let questions = TOPICS[..10].iter().map(|it| (Action::Publish, *it));
             for (action, topic) in questions.chain(TOPICS.map(|it| (Action::Subscribe, it))) {
-                let own = held.iter().flat_map(|at| &roles[*at]);
-                let granting = Vec::from_iter(own.filter(|it| allows(**it, [name, id], action, topic)));
-                let here = client.allows(action, topic);
-                let is_shared = action == Action::Subscribe && client.allows(action, &format!("$share/g/{topic}"));
-                prop_assert!(!granting.is_empty() || !here && !is_shared, "{name} {id} {action:?} {topic}");
-                let is_ordinary = !format!("{name}{id}").contains('/') && !topic.starts_with('$')
-                    && granting.iter().any(|it| FILTERS[..9].contains(&it.0));
-                prop_assert!(here || !is_ordinary, "{name} {id} {action:?} {topic}");
+                for share in ["", "$share/g/"].into_iter().filter(|it| it.is_empty() || action == Action::Subscribe) {
+                    let own = held.iter().flat_map(|at| &roles[*at]);
+                    let granting = Vec::from_iter(own.filter(|it| allows(**it, [name, id], action, (topic, !share.is_empty()))));
+                    let here = !client.denies(action, &format!("{share}{topic}"), QoS::AtLeastOnce, true);
+                    prop_assert!(!granting.is_empty() || !here, "{name} {id} {action:?} {share}{topic}");
+                    let is_ordinary = !format!("{name}{id}").contains('/') && !topic.starts_with('$')
+                        && granting.iter().any(|it| FILTERS[..9].contains(&it.0));
+                    prop_assert!(here || !is_ordinary, "{name} {id} {action:?} {share}{topic}");
+                }
             }
         }
     }

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use broker_policy::external_user::{EVERYONE, group_of_user};
 use operator_api::acl::{self, Effect, RuleAction, TopicMatch, UserSelector};
-use operator_api::latest::{ClusterRef, MqttAcl, MqttAclSpec, Subject};
+use operator_api::latest::{AclConditions, ClusterRef, MqttAcl, MqttAclSpec, Subject};
 
 use super::Plan;
 use crate::{Difference, Error, object_name};
@@ -30,6 +30,19 @@ pub enum Audience {
     ExternalUser(String),
     /// The MqttUsers in this group.
     Group(String),
+    /// All clients that meet these conditions.
+    Clients(Selector),
+}
+
+/// The fields of an MqttAcl's subject that select clients.
+#[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Selector {
+    /// `clientID`.
+    pub client_id: Option<String>,
+    /// `clientIDPattern`.
+    pub client_id_pattern: Option<String>,
+    /// `usernamePattern`.
+    pub username_pattern: Option<String>,
 }
 
 /// An action on a topic filter.
@@ -56,10 +69,10 @@ pub struct AclRule {
     pub topics: Vec<RuleTopic>,
 }
 
-/// The rules so far, merged by level, effect and audience.
+/// The rules so far, merged by level, effect, audience and conditions.
 #[derive(Default)]
 pub(super) struct Levels {
-    rules: BTreeMap<(i32, bool, BTreeSet<Audience>), BTreeSet<RuleTopic>>,
+    rules: BTreeMap<(i32, bool, BTreeSet<Audience>, AclConditions), BTreeSet<RuleTopic>>,
     /// By effect, the first level after its rules: all of them, those for many users, and those for one.
     after_any: [i32; 2],
     after_many: [i32; 2],
@@ -67,7 +80,7 @@ pub(super) struct Levels {
 }
 
 /// What the report says about a rule that was expanded for each user.
-pub const EXPANSION_ADVICE: &str = "The username patterns and placeholders of these rules were applied to the imported users. Add new users to their MqttAcls";
+pub const EXPANSION_ADVICE: &str = "The placeholders within topic levels of these rules were applied to the imported users. Add new users to their MqttAcls";
 
 /// Replaces `${username}` within a level, where `%u` cannot stand. `None` if the result would be
 /// read differently.
@@ -79,7 +92,28 @@ pub fn expand_username(topic: &str, username: &str) -> Option<String> {
 
 impl Plan<'_> {
     /// Adds a rule that applies unless an earlier one matches.
-    pub fn add_rule(&mut self, AclRule { allows, audience, topics }: AclRule) {
+    pub fn add_rule(&mut self, rule: AclRule) {
+        self.add_rule_when(rule, &AclConditions::default());
+    }
+
+    /// As [`Self::add_rule`], for some messages and subscriptions.
+    pub fn add_rule_when(
+        &mut self,
+        AclRule { allows, audience, mut topics }: AclRule,
+        when: &AclConditions,
+    ) {
+        if *when != AclConditions::default() {
+            // Rules for these prefixes have no conditions, so an Allow is omitted and a Deny grows.
+            let is_prefix = |it: &mut RuleTopic| {
+                let (RuleTopic::Publish(text)
+                | RuleTopic::Subscribe(text)
+                | RuleTopic::SubscribeLiteral(text)
+                | RuleTopic::Receive(text)) = it;
+                text.starts_with("$delayed/") || text.starts_with("$stream/")
+            };
+            let topics = Vec::from_iter(topics.extract_if(.., is_prefix).filter(|_| !allows));
+            self.add_rule(AclRule { allows, audience: audience.clone(), topics });
+        }
         if audience.is_empty() || topics.is_empty() {
             return;
         }
@@ -99,7 +133,7 @@ impl Plan<'_> {
             *after = (*after).max(level + 1);
         }
         levels.after_any[own] = levels.after_any[own].max(level + 1);
-        levels.rules.entry((level, allows, audience)).or_default().extend(topics);
+        levels.rules.entry((level, allows, audience, when.clone())).or_default().extend(topics);
     }
 
     /// Hides dead letters from all but these users, since each contains a message whose topic may be
@@ -116,7 +150,7 @@ impl Plan<'_> {
 
     /// An MqttAcl names an MqttUser by its object name, which a later one must therefore have.
     pub(super) fn report_missing_users(&mut self) {
-        for who in self.acls.rules.keys().flat_map(|(.., audience)| audience) {
+        for who in self.acls.rules.keys().flat_map(|(.., audience, _)| audience) {
             if let Audience::User(name) = who
                 && !self.users.contains_key(name)
             {
@@ -132,7 +166,7 @@ impl Plan<'_> {
 
     pub(super) fn acl_manifests(&self) -> Result<Vec<MqttAcl>, Error> {
         let mut manifests = Vec::new();
-        for ((level, allows, audience), topics) in &self.acls.rules {
+        for ((level, allows, audience, when), topics) in &self.acls.rules {
             if *level > 2 * PRIORITY_MAX {
                 let reason =
                     "Allow and Deny alternate more than 2000 times: group the rules by effect";
@@ -146,15 +180,23 @@ impl Plan<'_> {
             for (part, (subjects, rules)) in parts.enumerate() {
                 let effect = if *allows { "allow" } else { "deny" };
                 let who = Vec::from_iter(audience.iter().map(audience_label)).join(" ");
-                let name =
-                    object_name(&format!("{}-{level}-{effect}-{who}-{part}", self.options.name));
+                let suffix = if *when == AclConditions::default() {
+                    String::new()
+                } else {
+                    format!("-{}", serde_json::json!(when))
+                };
+                let name = object_name(&format!(
+                    "{}-{level}-{effect}-{who}-{part}{suffix}",
+                    self.options.name
+                ));
                 let cluster = ClusterRef::new(self.options.name);
-                let spec = MqttAclSpec::new(
+                let mut spec = MqttAclSpec::new(
                     cluster,
                     subjects.to_vec(),
                     PRIORITY_MAX - level,
                     rules.to_vec(),
                 );
+                spec.when = relevant_conditions(when, rules);
                 let mut manifest = MqttAcl::new(&name, spec);
                 manifest.metadata.namespace = self.options.namespace.map(str::to_owned);
                 manifests.push(manifest);
@@ -164,6 +206,14 @@ impl Plan<'_> {
     }
 }
 
+/// An MqttAcl rejects a condition that restricts none of its rules.
+fn relevant_conditions(when: &AclConditions, rules: &[acl::AclRule]) -> Option<AclConditions> {
+    let (mut when, has) =
+        (when.clone(), |action| rules.iter().any(|it| it.actions.contains(&action)));
+    when.retain.take_if(|_| !has(RuleAction::Publish));
+    Some(when).filter(|it| *it != AclConditions::default())
+}
+
 fn audience_label(who: &Audience) -> String {
     match who {
         Audience::Users => "users".to_owned(),
@@ -171,6 +221,19 @@ fn audience_label(who: &Audience) -> String {
         Audience::User(name) => format!("user-{name}"),
         Audience::ExternalUser(name) => format!("external-user-{name}"),
         Audience::Group(name) => format!("group-{name}"),
+        Audience::Clients(Selector { client_id, client_id_pattern, username_pattern }) => {
+            let parts = [
+                ("client", client_id),
+                ("clients", client_id_pattern),
+                ("users", username_pattern),
+            ];
+            Vec::from_iter(
+                parts
+                    .into_iter()
+                    .filter_map(|(kind, text)| Some(format!("{kind}-{}", text.as_ref()?))),
+            )
+            .join("\0")
+        }
     }
 }
 
@@ -181,6 +244,15 @@ fn audience_subject(who: &Audience) -> Subject {
         Audience::User(name) => Subject::user(&object_name(name)),
         Audience::ExternalUser(name) => Subject::group(&group_of_user(name)),
         Audience::Group(name) => Subject::group(name),
+        Audience::Clients(selector) => {
+            let mut subject = Subject::default();
+            Selector {
+                client_id: subject.client_id,
+                client_id_pattern: subject.client_id_pattern,
+                username_pattern: subject.username_pattern,
+            } = selector.clone();
+            subject
+        }
     }
 }
 

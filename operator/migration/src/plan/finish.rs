@@ -64,7 +64,13 @@ impl Plan<'_> {
             return Err(Error::invalid_object("MqttAcl", name, &facts.problems));
         }
         self.check_wider_access()?;
+        let names = self.report.widenings();
+        if let Some(name) = options.accepted.iter().find(|it| !names.contains(*it)) {
+            return Err(Error::UnknownWidening { name: name.clone() });
+        }
         self.report_missing_users();
+        let policy = Policy::from(compiled.records);
+        self.report_lost_access(&policy);
         let text = "A persistent session belongs to its username and identity provider. A client that returns with another, such as a username with a timestamp, loses its queued messages";
         self.report.add(Different, text);
         let Manifests { users, acls, integrations, .. } = &manifests;
@@ -75,7 +81,7 @@ impl Plan<'_> {
             acls.len(),
             integrations.len(),
         ));
-        let backup = self.build_backup(compiled.records.into())?;
+        let backup = self.build_backup(policy)?;
         if backup.is_some() {
             manifests.cluster.spec.founded_from = FoundedFrom::Backup;
         }

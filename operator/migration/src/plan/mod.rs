@@ -3,6 +3,7 @@
 mod acls;
 mod finish;
 mod listeners;
+mod lost_access;
 mod users;
 
 use std::collections::BTreeMap;
@@ -15,11 +16,12 @@ use jiff::Timestamp;
 use operator_core::user::SecretData;
 use serde_json::{Value, json};
 
-pub use acls::{AclRule, Audience, EXPANSION_ADVICE, RuleTopic, expand_username};
+pub use acls::{AclRule, Audience, EXPANSION_ADVICE, RuleTopic, Selector, expand_username};
 pub use listeners::{ClientCertificates, Listener};
 pub use users::{Password, User};
 
 use crate::Difference::{self, Translated, Unsupported, Wider};
+use crate::report::widening_name;
 use crate::settings::Usage;
 use crate::{Error, Location, Manifests, Report, Setting, object_name};
 
@@ -46,6 +48,8 @@ pub struct Options<'a> {
     pub ca: Option<(Option<&'a [u8]>, &'a [u8])>,
     /// Whether restrictions that Dunlin cannot express may be lost.
     pub accepts_wider: bool,
+    /// The names of those that may be lost otherwise.
+    pub accepted: &'a [String],
     /// Whether retained messages are left for a bridge to copy.
     pub without_retained: bool,
     /// Entries that expired before this time are omitted.
@@ -164,19 +168,25 @@ impl<'a> Plan<'a> {
     /// Decides about something whose `restriction` Dunlin cannot enforce. Returns whether it is kept
     /// without the restriction, which the user must have accepted.
     pub fn may_omit_limit(&mut self, restriction: &str, what: &str, item: impl ToString) -> bool {
-        if self.options.accepts_wider {
-            self.report.entry_for(
-                Wider,
-                &format!("Dunlin cannot enforce {restriction}, but {what} kept"),
-                item,
-            );
-        } else {
-            let text = format!(
-                "Dunlin cannot enforce {restriction}, so {what} omitted. To keep that access without the restriction, add --accept-wider"
-            );
-            self.report.entry_for(Unsupported, &text, item);
+        let kept = format!("Dunlin cannot enforce {restriction}, but {what} kept");
+        if self.accepts(&kept) {
+            self.report.entry_for(Wider, &kept, item);
+            return true;
         }
-        self.options.accepts_wider
+        let omitted = format!("Dunlin cannot enforce {restriction}, so {what} omitted");
+        let advice = format!(
+            "To keep that access without the restriction, add --accept-wider={}",
+            widening_name(&kept)
+        );
+        self.report.entry_for(Unsupported, &format!("{omitted}. {advice}"), item.to_string());
+        self.report.entry_for(Difference::LostAccess, &omitted, item);
+        false
+    }
+
+    /// Whether the user has accepted the widening with this description.
+    #[must_use]
+    pub fn accepts(&self, text: &str) -> bool {
+        self.options.accepts_wider || self.options.accepted.contains(&widening_name(text))
     }
 
     /// As [`Self::may_omit_limit`], for each restriction that applies, with the setting that asks for it.
@@ -300,12 +310,15 @@ impl<'a> Plan<'a> {
 
     /// An error unless the user accepts the differences that allow more.
     fn check_wider_access(&self) -> Result<(), Error> {
-        let list = self.report.bullets(Wider, 5);
-        if list.is_empty() || self.options.accepts_wider {
-            Ok(())
-        } else {
-            Err(Error::Wider { list })
+        let mut names = self.report.widenings();
+        if self.options.accepts_wider || names.iter().all(|it| self.options.accepted.contains(it)) {
+            return Ok(());
         }
+        names.extend(self.options.accepted.iter().cloned());
+        Err(Error::Wider {
+            list: self.report.bullets(Wider, 5),
+            names: Vec::from_iter(names).join(","),
+        })
     }
 
     /// Reports an entry of a file.

@@ -81,6 +81,7 @@ fn role_acls(
                 topic: topic.to_owned(),
                 priority: PRIORITY_LIMIT,
                 allow,
+                conditions: None,
             }));
         }
     }

@@ -55,7 +55,7 @@ pub struct Exported {
 /// The cluster's spec is invalid, or the state can't be read.
 pub fn export(manifests: &Manifests, options: &ExportOptions<'_>) -> Result<Exported, Error> {
     let mut out = Exported::default();
-    let compiled = manifests.compile();
+    let compiled = manifests.compile_with(operator_core::policy::Compiler::without_conditions());
     report_problems(&compiled, &mut out.report);
     report_omissions(manifests, &mut out.report);
     let refused = |error: InvalidRecord| {
@@ -121,6 +121,10 @@ fn report_omissions(manifests: &Manifests, report: &mut Report) {
     for team in &manifests.cluster.spec.allowed_namespaces {
         let text = "The users and ACLs of these namespaces are not exported";
         report.entry_for(Gap, text, &team.name);
+    }
+    for user in manifests.users.iter().filter(|it| it.spec.password_rotation.is_some()) {
+        let text = "Mosquitto accepts only the newer password of these users";
+        report.entry_for(Gap, text, user.username());
     }
     if manifests.cluster.spec.service_accounts.is_some() {
         report.add(Gap, "Mosquitto does not accept ServiceAccount tokens");

@@ -276,7 +276,7 @@ impl Credentials {
 /// Hashes the spec fields that credentials depend on. Suspension is not one of them.
 fn spec_hash(user: &MqttUser) -> u64 {
     let mut hasher = DefaultHasher::new();
-    format!("{:?}", user.spec.authentication).hash(&mut hasher);
+    format!("{:?}", (&user.spec.authentication, &user.spec.password_rotation)).hash(&mut hasher);
     (user.username(), user.secret_name(), &user.spec.cluster_ref.name).hash(&mut hasher);
     unreadable(&user.metadata).hash(&mut hasher);
     hasher.finish()

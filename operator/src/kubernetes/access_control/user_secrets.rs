@@ -21,6 +21,7 @@ use operator_core::policy::{Problem, ProblemReason, UserCredential};
 use operator_core::user::SecretData;
 use operator_core::user::credentials::set_external_address;
 use operator_core::user::orphaned::{restored_by, restored_note};
+use operator_core::user::rotation::expire_overlap;
 use operator_core::user::stale_credentials::{self, SecretChange};
 
 use super::super::RawObject;
@@ -99,7 +100,9 @@ pub(super) async fn issue_all(
     if !restored.is_empty() {
         events::credentials_restored(scope, &prepared.cluster, &restored_note(&restored)).await;
     }
-    if has_orders || waiting > 0 {
+    let has_rotations =
+        all.iter().any(|(_, it)| matches!(it.credential, UserCredential::Rotating(..)));
+    if has_orders || has_rotations || waiting > 0 {
         wake_at(scope, &prepared.cluster, all.iter().filter_map(|(_, made)| made.renew_at));
     }
     all
@@ -269,8 +272,10 @@ fn failed(
     message: String,
     existing: Option<&SecretData>,
 ) -> Credentials {
+    let mut credential = fallback_credential(&due.user, due.before.clone(), existing);
+    expire_overlap(&mut credential, &due.user, scope.now());
     Credentials {
-        credential: fallback_credential(&due.user, due.before.clone(), existing),
+        credential,
         problem: Some(missing(message)),
         certificate: None,
         renew_at: retry_at(scope),

@@ -11,10 +11,12 @@ use operator_api::user::CertificateReport;
 use operator_core::backup::IdentityImport;
 use operator_core::policy::{Problem, UserCredential};
 use operator_core::user::orphaned::{Orphans, restored_by};
+use operator_core::user::rotation::expire_overlap;
 use operator_core::user::stale_credentials::SecretChange;
 use operator_pki::Authority;
 
 use super::super::store::Store;
+use super::super::terminal::Progress;
 use super::desired_state::GivenSecret;
 use crate::error_chain::with_causes;
 use crate::reconcile::credentials::{
@@ -50,6 +52,7 @@ pub(super) struct Request<'a> {
     pub(super) revoked: &'a List,
     /// The credentials of deleted users.
     pub(super) orphans: &'a Orphans,
+    pub(super) progress: Progress,
     /// Called with the result of each check of a user's Secret.
     pub(super) on_checked: &'a dyn Fn(&MqttUser, SecretChange<'_>),
 }
@@ -75,6 +78,14 @@ impl AllCredentials {
     pub(super) fn set_import(&mut self, handover: Option<Arc<IdentityImport>>) {
         self.identity_import = handover;
         self.expire_all();
+    }
+
+    /// Whether a previous password has reached its deadline.
+    pub(super) fn has_ended_overlap(&self, now: Timestamp) -> bool {
+        self.known.values().any(|it| {
+            matches!(it.credential, UserCredential::Rotating(..))
+                && it.renew_at.is_some_and(|at| at <= now)
+        })
     }
 
     /// Marks all credentials for a refresh.
@@ -106,7 +117,8 @@ impl AllCredentials {
         let mut is_changed = self.known.len() != users.len();
         let mark = request.authority.user_secret_marker();
         let is_same_authority = std::mem::replace(&mut self.ca_id, mark) == self.ca_id;
-        for user in users {
+        for (done, user) in users.iter().enumerate() {
+            request.progress.report(done, users.len(), "users have credentials");
             let name = user.key().into_owned();
             let given = provided_secret(request, user);
             let uri = match user.spec.authentication.x509 {
@@ -181,7 +193,9 @@ fn issue_credentials(
         }
         Ok(made) => (made.credential, None, made.certificate, made.renew_at),
         Err(problem) => {
-            (fallback_credential(user, None, existing.as_ref()), Some(problem), None, None)
+            let mut credential = fallback_credential(user, None, existing.as_ref());
+            let renew_at = expire_overlap(&mut credential, user, now);
+            (credential, Some(problem), None, renew_at)
         }
     };
     if let Some(actor) = stored.as_ref().and_then(restored_by).filter(|_| problem.is_none()) {

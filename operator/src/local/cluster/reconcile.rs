@@ -14,6 +14,7 @@ use operator_core::rollout::{NextStep, RolloutTarget};
 use operator_core::user::credentials::client_listener;
 use operator_core::user::{orphaned, stale_credentials};
 
+use super::super::terminal::Progress;
 use super::configuration::{Request, assign_ports, write};
 use super::metadata_file::ClusterRecord;
 use super::report::Observation;
@@ -192,7 +193,7 @@ impl ClusterTask {
     /// Renews certificates and credentials if due, and recompiles the access policy if changed.
     async fn refresh_access_control(&mut self, cluster: &ValidatedCluster) {
         let is_due = self.certificates_at.is_none_or(|at| at.elapsed() >= CERTIFICATES_EVERY);
-        if !is_due {
+        if !is_due && !self.access_control.credentials.has_ended_overlap(now()) {
             return;
         }
         let is_new = self.certificates_at.replace(Instant::now()).is_none();
@@ -212,6 +213,7 @@ impl ClusterTask {
             uris: (&uris.0, &uris.1),
             revoked: &self.known_revocations(),
             orphans: &self.orphans,
+            progress: Progress::start(&self.platform.console, &self.scoped_name),
             on_checked: &|user, look| {
                 // Issuers are ignored here, so no key is pinned.
                 let (name, has_password) =

@@ -300,9 +300,7 @@ impl ClusterTask {
             for problem in facts.problems.iter().filter(|it| it.reason != Propagating) {
                 lines.insert(format!("MqttAcl {name} is not applied: {problem}"));
             }
-            for conflict in &facts.conflicts {
-                lines.insert(format!("MqttAcl {name}: {conflict}"));
-            }
+            lines.extend(facts.all_warnings().map(|warning| format!("MqttAcl {name}: {warning}")));
         }
         for line in lines.difference(&self.reported.objects) {
             self.print(line);

@@ -13,7 +13,7 @@ use super::loader::FILE_BYTES_MAX;
 use crate::manifest_files;
 
 /// The name of all piped manifests in messages and annotations.
-const PIPED: &str = "<stdin>";
+pub(super) const PIPED: &str = "<stdin>";
 
 /// Absolute paths. Symbolic links stay unresolved, because their targets may change.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -7,9 +7,11 @@ use std::path::{Path, PathBuf};
 use broker_config::FileVersion;
 use jiff::Timestamp;
 
+use super::super::terminal::Progress;
 use super::alias_limits::Anchors;
 use super::document::{self, Outcome};
 use super::grace_period::GracePeriod;
+use super::inputs::PIPED;
 use super::object::{Identity, Kind, ManifestObject, Objects, Stored};
 use super::{Diagnostic, Inputs, list, split};
 
@@ -33,6 +35,8 @@ pub(crate) struct Loader {
     is_read: bool,
     /// Whether an earlier process read these manifests. Users deleted since lose their credentials.
     was_read: bool,
+    /// Shows the progress of the next read.
+    pub(crate) progress: Option<Progress>,
 }
 
 /// A cached file.
@@ -74,6 +78,7 @@ impl Loader {
             truncated: GracePeriod::new(),
             is_read: false,
             was_read: false,
+            progress: None,
         }
     }
 
@@ -95,6 +100,16 @@ impl Loader {
         let reading = self.merge_documents(before, now);
         self.is_read = true;
         reading
+    }
+
+    /// Reads the values of `-f` once, for a command that applies nothing.
+    pub(crate) fn read_once(values: &[PathBuf]) -> anyhow::Result<LoadResult> {
+        let (inputs, piped) = Inputs::open(values)?;
+        let (mut loader, before, now) = (Self::new(inputs), Objects::new(), Timestamp::now());
+        loader.read(&before, now);
+        let documents = loader.documents(&piped.join("\n---\n"), PIPED, &HashMap::new(), &before);
+        loader.files.insert(PIPED.to_owned(), File { stamp: None, documents, problem: None });
+        Ok(loader.merge_documents(&before, now))
     }
 
     fn refresh(&mut self, name: &str, path: &Path, before: &Objects, now: Timestamp) {
@@ -145,7 +160,11 @@ impl Loader {
         before: &Objects,
     ) -> Vec<Read> {
         let (mut all, mut anchors) = (Vec::new(), Anchors::default());
-        for document in split::documents(text) {
+        let documents = Vec::from_iter(split::documents(text));
+        for (done, document) in documents.iter().enumerate() {
+            if let Some(progress) = &self.progress {
+                progress.report(done, documents.len(), &format!("documents in {name} validated"));
+            }
             if let Err(problem) = anchors.check_limits(document.text) {
                 let outcome = Outcome::Refused { identity: None, problems: vec![(None, problem)] };
                 all.push(Read { hash: 0, lines_before: document.lines_before, outcome });

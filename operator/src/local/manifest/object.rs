@@ -161,7 +161,7 @@ impl ManifestObject {
         }
     }
 
-    pub(super) fn metadata_mut(&mut self) -> &mut ObjectMeta {
+    pub(crate) fn metadata_mut(&mut self) -> &mut ObjectMeta {
         match self {
             Self::Cluster(object) => &mut Arc::make_mut(object).metadata,
             Self::User(object) => &mut Arc::make_mut(object).metadata,

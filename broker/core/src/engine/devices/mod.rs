@@ -138,11 +138,12 @@ impl Devices<'_> {
     fn device_info(&self, id: ConnectionId) -> Option<(&Connection, &Session, ConnectionInfo)> {
         let connection = self.connections.get(id).filter(|it| it.is_open())?;
         let session = self.sessions.get(connection.session?)?;
+        let rotated = u8::from(session.identity.has_rotated) * ConnectionInfo::ROTATED;
         let info = ConnectionInfo {
             claim: session.claim,
             connected_at: connection.connected_at,
             address: self.connections.address(id),
-            protocol_level: connection.version.level(),
+            protocol_level: connection.version.level() | rotated,
             keep_alive_seconds: (connection.keep_alive_millis / 1_500) as u16,
             is_bridge: connection.is_bridge,
         };

@@ -1,6 +1,7 @@
 //! Lists and describes clients.
 
 use std::borrow::Cow;
+use std::sync::Arc;
 
 use broker_admin_api::{
     ClientCounters, ClientDetail, ClientDrops, ClientPage, ClientSummary, ConnectionDetail,
@@ -13,6 +14,7 @@ use crate::admin_scan::STEP_WORK;
 use crate::connection::{AuthMethod, Connection};
 use crate::engine::Engine;
 use crate::incremental_scan::Scan;
+use crate::policy_preview::{ReaderCopy, SessionCopy};
 use crate::session::inspect::{dormant_filters, filters, queued_summary, unix_seconds};
 use crate::session::{Session, SessionSlot};
 use crate::state::StoredQueue;
@@ -73,6 +75,28 @@ impl Inspector<'_> {
             *count += session.map_or(0, |it| it.dormant.len()) as u64;
             *count += self.0.readers.denied_filters(slot as SessionSlot).count() as u64;
             1
+        });
+        scan.cursor()
+    }
+
+    /// Copies the batch of sessions at the cursor `from` for a preview, and returns the next cursor.
+    /// The replicated state has the offline durable sessions.
+    pub fn copy_sessions(&self, from: usize, copies: &mut Vec<SessionCopy>) -> Option<usize> {
+        let scan = Scan::new(from..self.0.sessions.slot_count()).advance(STEP_WORK, |slot| {
+            let slot = slot as SessionSlot;
+            let session = self.0.sessions.get(slot).filter(|it| self.client_entry(it).is_some());
+            let Some(session) = session.filter(|it| it.orphan.is_none()) else { return 0 };
+            let filters =
+                session.all_subscriptions().map(|it| (Arc::clone(&it.filter), it.options.qos));
+            copies.push(SessionCopy {
+                client_id: session.client_id.clone(),
+                identity: session.identity.clone(),
+                is_connected: session.connection.is_some(),
+                is_persistent: session.is_persistent(),
+                subscriptions: filters.collect(),
+                readers: self.0.readers.of_session(slot).map(ReaderCopy::of).collect(),
+            });
+            1 + session.subscription_count()
         });
         scan.cursor()
     }
@@ -199,8 +223,8 @@ fn connection_detail(now: Millis, session: &Session, connection: &Connection) ->
         ProtocolVersion::V5 => "5.0",
     };
     let authentication = match session.identity.auth_method {
-        AuthMethod::Password => "password",
-        AuthMethod::Exchange => "scram",
+        AuthMethod::Password | AuthMethod::PreviousPassword => "password",
+        AuthMethod::Exchange | AuthMethod::PreviousExchange => "scram",
         AuthMethod::Certificate => "certificate",
         AuthMethod::Source => "source",
         AuthMethod::None => "none",

@@ -1,18 +1,19 @@
-//! Dry runs of message admission and ACL checks, without a connection.
+//! Dry runs of message admission, without a connection.
 
-use broker_config::stream_address::{AddressError, Start, StreamAddress};
+use broker_admin_api::latest::AccessRequest;
+use broker_config::stream_address::AddressError;
 use broker_policy::realm::login_name;
-use broker_policy::{Action, Authorizer, Because, Explanation};
+use broker_policy::record::flags;
+use broker_policy::{Action, Authorizer, Explanation};
 
 use super::Inspector;
+use super::access_check::explain_publish;
 use crate::budget::Owner;
-use crate::codec::packet::{Publish, PublishProperties};
-use crate::codec::{EncodeError, PublishFrame, ReasonCode};
+use crate::codec::packet::Publish;
+use crate::codec::{EncodeError, PublishFrame};
 use crate::engine::delayed::may_delay;
-use crate::engine::listener_restrictions::ListenerRules as _;
 use crate::engine::publish::{CONTROL_PREFIX, may_publish};
 use crate::engine::reason;
-use crate::engine::streams::inner_filter;
 use crate::router::{Author, Message};
 use crate::topic::{TopicError, TopicName};
 use crate::types::{Millis, ProtocolVersion, QoS};
@@ -111,7 +112,7 @@ impl Inspector<'_> {
         let ban = ban.map(|(kind, until)| AdmissionError::Banned(reason::ban_reason(kind, until)));
         let admitted = ban.map_or(Ok(()), Err).and_then(|()| {
             self.check_packet(publish, by_quota)?;
-            delay_seconds = self.resolve_topic(listener, publish, &mut topic)?;
+            delay_seconds = self.0.config.resolve_topic(listener, publish, &mut topic)?;
             if let Some(seconds) = delay_seconds {
                 return self.simulate_delay(
                     (&client, Owner::of(author.client_id, author.username)),
@@ -120,22 +121,19 @@ impl Inspector<'_> {
                 );
             }
             let may = may_publish(&client, &topic) || client.is_deferred(Action::Publish, &topic);
-            match may && client.allows_flags(Action::Publish, &topic, publish.qos, publish.retain) {
+            match may && !client.denies(Action::Publish, &topic, publish.qos, publish.retain) {
                 true => Ok(()),
                 false => Err(denial_error(&client, &Publish { topic: &topic, ..*publish })),
             }
         });
         let is_disk_low = self.0.durable.session_store().is_some_and(|store| store.is_disk_low());
         Admission {
-            acl_decision: match client.allows_flags(
-                Action::Publish,
+            acl_decision: explain_publish(
+                &client,
                 &topic,
-                publish.qos,
-                publish.retain,
-            ) {
-                true => explain_publish(&client, &topic, delay_seconds),
-                false => client.explain_flags(&topic, publish.qos, publish.retain),
-            },
+                flags(publish.qos, publish.retain),
+                delay_seconds,
+            ),
             topic,
             delay_seconds,
             error: admitted.err(),
@@ -143,69 +141,17 @@ impl Inspector<'_> {
         }
     }
 
-    /// Resolves a client's topic or filter on this listener, and explains the ACL decision. For
-    /// [`Action::Receive`] the topic is already resolved.
+    /// [`EngineConfig::explain_access`](crate::engine::EngineConfig::explain_access) for this engine.
     ///
     /// # Errors
-    /// A prefix is malformed, or the topic is invalid with the mount point prepended.
+    /// The topic is invalid.
     pub fn explain_access(
         &self,
         client: &Authorizer,
         listener: u8,
-        action: Action,
-        text: &str,
+        request: &AccessRequest,
     ) -> Result<(String, Explanation), AdmissionError> {
-        match action {
-            Action::Receive => Ok((text.to_owned(), client.explain(action, text))),
-            Action::Publish => {
-                let publish = Publish {
-                    dup: false,
-                    qos: QoS::AtMostOnce,
-                    retain: false,
-                    topic: text,
-                    packet_id: None,
-                    properties: PublishProperties::default(),
-                    payload: &[],
-                };
-                let mut topic = String::new();
-                let delay = self.resolve_topic(listener, &publish, &mut topic)?;
-                let explanation = explain_publish(client, &topic, delay);
-                Ok((topic, explanation))
-            }
-            _ => self.explain_filter(client, listener, action, text),
-        }
-    }
-
-    /// Reading a stream's history or joining a consumer group also needs the Replay permission.
-    fn explain_filter(
-        &self,
-        client: &Authorizer,
-        listener: u8,
-        action: Action,
-        text: &str,
-    ) -> Result<(String, Explanation), AdmissionError> {
-        let address = inner_filter(text, self.0.durable.has_streams())
-            .and(StreamAddress::parse(text))
-            .transpose()?;
-        let named = address.map_or(text, |address| address.filter);
-        let filter =
-            self.0.config.effective_filter(self.0.config.listener_options(listener), named);
-        let filter = filter.unwrap_or_else(|| named.to_owned());
-        let is_replay = address.is_some_and(|it| {
-            it.group.is_some() || it.start.is_some_and(|start| start != Start::New)
-        });
-        if let Some(it) = address.filter(|_| action != Action::Unsubscribe)
-            && let Some(denial) = client.stream_denial(it.stream, it.group, is_replay)
-        {
-            return Ok((filter, denial));
-        }
-        let lacks_replay = action == Action::Subscribe
-            && is_replay
-            && client.allows(action, &filter)
-            && !client.allows(Action::Replay, &filter);
-        let explanation =
-            client.explain(if lacks_replay { Action::Replay } else { action }, &filter);
-        Ok((filter, explanation))
+        self.0.config.explain_access(client, listener, self.0.durable.has_streams(), request)
     }
 
     /// The limits that the decoder applies.
@@ -224,35 +170,6 @@ impl Inspector<'_> {
         } else {
             Ok(())
         }
-    }
-
-    /// Applies the listener's rules, the rewrites and `$delayed`. Returns the delay in seconds.
-    fn resolve_topic(
-        &self,
-        listener: u8,
-        publish: &Publish<'_>,
-        topic: &mut String,
-    ) -> Result<Option<u32>, AdmissionError> {
-        let options = self.0.config.listener_options(listener);
-        let mounted = self.0.config.mounted_topic(options, publish, publish.topic);
-        let mounted = mounted.map_err(|reason_code| match reason_code {
-            ReasonCode::QoSNotSupported => AdmissionError::QoS,
-            ReasonCode::RetainNotSupported => AdmissionError::Retain,
-            _ => AdmissionError::MountPoint,
-        })?;
-        *topic = self.0.config.rewritten_topic(&mounted).unwrap_or_else(|| mounted.into_owned());
-        options
-            .takes_payload(publish.payload)
-            .then_some(())
-            .ok_or(AdmissionError::PayloadTooLarge)?;
-        if !self.0.config.is_delayed(topic) {
-            return Ok(None);
-        }
-        let seconds_max = self.0.config.delayed.seconds_max;
-        let (seconds, real) =
-            self.0.config.parse_delay(topic).ok_or(AdmissionError::Delay { seconds_max })?;
-        *topic = real.into_owned();
-        Ok(Some(seconds))
     }
 
     fn simulate_delay(
@@ -282,16 +199,6 @@ impl Inspector<'_> {
             None => self.0.config.has_delayed_capacity(owner, bytes, &self.0.policy),
         };
         has_capacity.then_some(()).ok_or(AdmissionError::DelayedFull)
-    }
-}
-
-/// No command can be delayed, whatever the ACLs say.
-fn explain_publish(client: &Authorizer, topic: &str, delay_seconds: Option<u32>) -> Explanation {
-    match delay_seconds.is_some() && topic.starts_with(CONTROL_PREFIX) {
-        true => Explanation { is_allowed: false, because: Because::ReservedTopic },
-        false => delay_seconds
-            .and_then(|seconds| client.delay_denial(seconds, topic))
-            .unwrap_or_else(|| client.explain(Action::Publish, topic)),
     }
 }
 

@@ -1,6 +1,7 @@
 //! Read-only admin queries. A query over all sessions runs in batches: it starts at cursor 0, and each
 //! call returns the next cursor.
 
+mod access_check;
 mod clients;
 mod dry_run;
 mod subscriptions;

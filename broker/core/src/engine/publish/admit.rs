@@ -6,6 +6,7 @@ use std::borrow::Cow;
 
 use broker_admin_api::RefusalKind;
 use broker_config::Mqtt;
+use broker_policy::record::flags;
 use broker_policy::{Action, Authorizer};
 
 use super::super::reason::{self, Fault};
@@ -235,19 +236,33 @@ impl Deliveries<'_> {
             return Some(true);
         }
         let (client, topic) = (&session.authorizer, &*route.topic);
-        if !client.allows_flags(Action::Publish, topic, publish.qos, publish.retain)
+        // If the decision depends on the flags, the unused high bits of the stamp hold them.
+        let mut stamp = route.stamp;
+        if client.depends_on_flags() {
+            stamp |= u64::from(flags(publish.qos, publish.retain)) << 56;
+            if connection.publish_permissions.contains(&stamp) {
+                return Some(true);
+            }
+        }
+        if (client.depends_on_flags()
+            && client.denies(Action::Publish, topic, publish.qos, publish.retain))
             || topic.starts_with(PRESENCE_PREFIX)
         {
             return Some(false);
         }
-        if connection.topic_auth.is_some() && client.is_deferred(Action::Publish, topic) {
-            return connection.provider_allows_publish(now, client, publish, self.effects);
-        }
-        if !may_publish(client, topic) {
+        let is_deferred =
+            connection.topic_auth.is_some() && client.is_deferred(Action::Publish, topic);
+        let is_allowed = match is_deferred {
+            true => connection.provider_allows_publish(now, client, publish, self.effects)?,
+            false => may_publish(client, topic),
+        };
+        if !is_allowed {
             return Some(false);
         }
-        if !client.depends_on_flags() {
-            connection.publish_permissions = [route.stamp, connection.publish_permissions[0]];
+        match self.sessions.watch.upgrade() {
+            Some(watch) => session.show_publish(&watch, &Publish { topic, ..*publish }, None),
+            None if is_deferred => {}
+            None => connection.publish_permissions = [stamp, connection.publish_permissions[0]],
         }
         Some(true)
     }

@@ -191,7 +191,7 @@ impl Streams<'_> {
         let client = &self.sessions.get(turn.key.slot)?.authorizer;
         let Selection { stream, group, filter, .. } = &reader.selection;
         if client.stream_denial(stream, group.as_deref(), group.is_some()).is_some()
-            || !client.allows_stream_filter(filter, reader.options.qos)
+            || !client.allows_stream_filter(filter, group.as_deref(), reader.options.qos)
         {
             return Some(WaitFor::Denied(Action::Subscribe));
         } else if group.is_some() && !client.allows(Action::Replay, filter) {

@@ -56,7 +56,7 @@ fn may_read(client: &Authorizer, on: Option<&Connection>, reader: &ReaderState, 
     let (Selection { stream, group, filter, .. }, qos) = (&reader.selection, reader.options.qos);
     let needs_replay = id <= reader.past_id || group.is_some();
     !(client.uses_http_authorizer() && on.is_some_and(|it| it.provider_denies(client, filter, qos)))
-        && client.allows_stream_filter(filter, qos)
+        && client.allows_stream_filter(filter, group.as_deref(), qos)
         && client.stream_denial(stream, group.as_deref(), needs_replay).is_none()
         && (!needs_replay || client.allows(Action::Replay, filter))
 }

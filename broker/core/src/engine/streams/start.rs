@@ -140,7 +140,7 @@ impl Streams<'_> {
         let client = self.sessions.get(slot).map(|session| &session.authorizer);
         if client.is_some_and(|it| {
             it.stream_denial(name, address.group, is_replay).is_some()
-                || !it.allows_stream_filter(&filter, options.qos)
+                || !it.allows_stream_filter(&filter, address.group, options.qos)
         }) {
             self.counters.subscriptions_denied += 1;
             self.deliveries().log_denial(slot, Action::Subscribe, text);

@@ -45,7 +45,11 @@ fn go_on() -> ExchangeOutcome {
 }
 
 fn proved(username: &str) -> ExchangeOutcome {
-    ExchangeOutcome::Proved { username: username.into(), data: b"signature"[..].into() }
+    ExchangeOutcome::Proved {
+        is_previous: false,
+        username: username.into(),
+        data: b"signature"[..].into(),
+    }
 }
 
 fn refused() -> ExchangeOutcome {

@@ -39,6 +39,7 @@ mod overload;
 mod personal_data;
 mod policy;
 mod policy_batches;
+mod policy_preview;
 mod protocol_error;
 mod publish;
 mod qos_guarantees;

@@ -28,7 +28,13 @@ fn set_acls(rig: &mut Rig, acls: &[(AclType, &str)]) {
     let mut role = Role::new("role");
     role.acls = acls
         .iter()
-        .map(|&(acl_type, topic)| Acl { acl_type, topic: topic.into(), priority: 0, allow: false })
+        .map(|&(acl_type, topic)| Acl {
+            acl_type,
+            topic: topic.into(),
+            priority: 0,
+            allow: false,
+            conditions: None,
+        })
         .collect();
     let policy = change(rig, vec![Record::Role(role)], vec![]);
     rig.engine.set_policy(rig.now, policy);

@@ -49,6 +49,7 @@ impl Fleet {
             topic: topic.into(),
             priority: 0,
             allow: false,
+            conditions: None,
         };
         role.acls = acls.iter().map(acl).collect();
         let policy = self.changed(vec![Record::Role(role)], vec![]);

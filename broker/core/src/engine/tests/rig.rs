@@ -356,7 +356,13 @@ pub(super) fn policy(clients: &[&str], acls: &[(AclType, &str, bool)]) -> Policy
     let mut role = Role::new("role");
     role.acls = acls
         .iter()
-        .map(|&(acl_type, topic, allow)| Acl { acl_type, topic: topic.into(), priority: 0, allow })
+        .map(|&(acl_type, topic, allow)| Acl {
+            acl_type,
+            topic: topic.into(),
+            priority: 0,
+            allow,
+            conditions: None,
+        })
         .collect();
     let mut records = vec![
         Record::Settings(Settings { default_access, anonymous_group, ..Settings::default() }),

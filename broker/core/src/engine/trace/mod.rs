@@ -136,10 +136,7 @@ impl<'a> TracedClient<'a> {
                 return TraceOutcome::new(verdict, "denied: the client may no longer subscribe");
             }
             _ if explanation.is_allowed && !is_allowed && permissions.depends_on_flags() => {
-                return TraceOutcome::new(
-                    verdict,
-                    "denied by the login's ACL for this QoS or RETAIN flag",
-                );
+                return TraceOutcome::new(verdict, "denied by an ACL for this QoS or RETAIN flag");
             }
             // For example, a `$CONTROL` command while commands are disabled.
             _ if explanation.is_allowed && !is_allowed => {

@@ -75,6 +75,7 @@ pub(crate) struct ConnectionInfo {
     pub(crate) claim: Claim,
     pub(crate) connected_at: Millis,
     pub(crate) address: Option<SocketAddr>,
+    /// The protocol level, possibly with [`Self::ROTATED`].
     pub(crate) protocol_level: u8,
     pub(crate) keep_alive_seconds: u16,
     pub(crate) is_bridge: bool,
@@ -91,6 +92,13 @@ pub(crate) struct ConnectOptions {
 const KEEP_ALIVE_SECONDS_MAX: u16 = 600;
 
 impl ConnectionInfo {
+    /// Marks a login with the new password during a rotation, which requires feature level 10.
+    pub(crate) const ROTATED: u8 = 0x80;
+
+    pub(crate) const fn level(&self) -> u8 {
+        self.protocol_level & !Self::ROTATED
+    }
+
     /// Orders the connections of one client ID.
     pub(crate) const fn order(&self) -> (Claim, Millis) {
         (self.claim, self.connected_at)

@@ -129,8 +129,8 @@ impl Applier<'_> {
             ("peername", json!(connection.address)),
             ("peerhost", json!(connection.address.map(|it| it.ip()))),
             ("connected_at", json!(date(connection.connected_at))),
-            ("proto_name", json!(if connection.protocol_level == 3 { "MQIsdp" } else { "MQTT" })),
-            ("proto_ver", json!(connection.protocol_level)),
+            ("proto_name", json!(if connection.level() == 3 { "MQIsdp" } else { "MQTT" })),
+            ("proto_ver", json!(connection.level())),
         ] {
             fields[name] = value;
         }

@@ -3,9 +3,10 @@
 use std::net::SocketAddr;
 
 use broker_admin_api::{Device, DeviceQuery, DeviceRefusal, PersonRequest, contains_term};
+use broker_policy::Policy;
 
 use super::entry::{Entry, Packed};
-use super::{DeviceOperation, DeviceTable};
+use super::{ConnectionInfo, DeviceOperation, DeviceTable};
 use crate::personal_data::has_topic;
 use crate::state::{Operation, ReplicatedState};
 use crate::types::{ClientId, Millis};
@@ -26,7 +27,7 @@ impl ReplicatedState {
     pub fn find_devices(
         &self,
         now: Millis,
-        query: &DeviceQuery,
+        (query, policy): (&DeviceQuery, &Policy),
         after: Option<&str>,
         limit: usize,
     ) -> (Vec<Device>, u64) {
@@ -36,6 +37,7 @@ impl ReplicatedState {
             query.online.is_none_or(|online| online == it.owner.is_some())
                 && query.username.as_ref().is_none_or(|name| it.username == Some(name))
                 && (!query.only_refused || it.has_current_refusal())
+                && (!query.only_previous_password || self.has_previous_password(it, policy))
                 && (silence == 0 || now.since(table.last_seen(it)) >= silence)
                 && (contains_term(it.client_id, &query.search)
                     || it.username.is_some_and(|name| contains_term(name, &query.search)))
@@ -44,6 +46,15 @@ impl ReplicatedState {
         let page =
             matches.by_ref().take(limit).map(|it| self.describe_device(&table, &it)).collect();
         (page, matches.count() as u64)
+    }
+
+    /// Whether the user's password is being rotated, and the device has not logged in with the new one.
+    fn has_previous_password(&self, device: &Entry<'_>, policy: &Policy) -> bool {
+        let user = device.username.and_then(|name| policy.client(name));
+        user.and_then(|it| it.previous_password.as_ref()).is_some_and(|previous| {
+            device.connection.protocol_level & ConnectionInfo::ROTATED == 0
+                || self.time().date_of(device.connection.connected_at).0 / 1_000 < previous.since
+        })
     }
 
     /// Encoded operations that erase a user's devices, and other devices' refusals with its topics.

@@ -17,8 +17,10 @@ use crate::admin_scan::{
 };
 use crate::budget::{Budget, Holding, Load, Owners, SessionLoad};
 use crate::codec::packet::SubscriptionOptions;
+use crate::connection::Identity;
+use crate::policy_preview::{ReaderCopy, SessionCopy};
 use crate::routing_dry_run::{DeliveryOutcome, Probe, RouteReceiver};
-use crate::state::{ReplicatedState, SHARDS};
+use crate::state::{ReplicatedState, SHARDS, lock};
 use crate::types::{Millis, QoS};
 
 impl ReplicatedState {
@@ -31,6 +33,44 @@ impl ReplicatedState {
             let shares = record.queue.iter().map(|entry| entry.share().map(|share| &**share));
             (!visitor.is_done_at(record.client_id.as_str()))
                 .then(|| visit_subscriptions(record.session_info(), filters, shares, visitor))
+        });
+    }
+
+    /// Visits copies of the offline sessions that are not orphaned, in batches and without a lock.
+    pub fn copy_offline_sessions(&self, mut visit: impl FnMut(&[SessionCopy])) {
+        self.sessions.interleave_shards(0..SHARDS, 0, |_, shard, first: Slot| {
+            let count = shard.table.slot_count();
+            let end = count.min(first as usize + STEP_WORK);
+            let records = (first..end as Slot).filter_map(|slot| shard.table.at(slot));
+            let offline = records.filter(|it| it.holder.is_none() && !it.is_remnant());
+            let copies = Vec::from_iter(
+                offline
+                    .filter(|it| {
+                        !lock(&self.orphans)
+                            .users
+                            .has_session(it.username.as_deref(), it.attachment)
+                    })
+                    .map(|it| SessionCopy {
+                        client_id: it.client_id.clone(),
+                        identity: Identity::unproved(it.username.clone()),
+                        is_connected: false,
+                        is_persistent: true,
+                        subscriptions: it
+                            .subscriptions
+                            .iter()
+                            .map(|it| (Arc::clone(&it.filter), it.options.qos))
+                            .collect(),
+                        readers: self
+                            .consumers
+                            .readers_of(it.client_id.as_str())
+                            .iter()
+                            .map(ReaderCopy::of)
+                            .collect(),
+                    }),
+            );
+            drop(shard);
+            visit(&copies);
+            (end < count).then_some(end as Slot)
         });
     }
 

@@ -141,6 +141,7 @@ fn plugin_role(name: String, rules: &[AclRule]) -> Role {
             topic,
             priority: i32::from(!allow),
             allow,
+            conditions: None,
         }));
     }
     role

@@ -113,6 +113,7 @@ mod tests {
             topic: (*topic).into(),
             priority: 0,
             allow: *allow,
+            conditions: None,
         };
         let role = Role { acls: topics.iter().map(acl).collect(), ..Role::new("r") };
         let client = |name: String| {

@@ -4,6 +4,7 @@ use super::decision::AclDecision;
 use super::rule_set::{CONTROL, RuleSet};
 use super::{Action, Identity, shared_subscription};
 use crate::external_user::{AuthorizationService, EVERYTHING_ROLE, SOURCE_ROLE};
+use crate::record::Flags;
 
 impl RuleSet {
     /// Defers to the identity provider unless a policy ACL allows the action. A will grant or the
@@ -13,9 +14,10 @@ impl RuleSet {
         &self,
         action: Action,
         topic: &str,
+        flags: Flags,
         identity: &Identity,
     ) -> AclDecision {
-        let verdict = self.decide_by_rules(action, topic, identity);
+        let verdict = self.decide_by_rules(action, topic, flags, identity);
         let (is_settled, is_will) = match verdict {
             AclDecision::Rule { rank, allow } => {
                 let role = self.role_name(rank);
@@ -48,9 +50,10 @@ impl RuleSet {
         service: &AuthorizationService,
         action: Action,
         topic: &str,
+        flags: Flags,
         identity: &Identity,
     ) -> AclDecision {
-        let verdict = self.decide_by_rules(action, topic, identity);
+        let verdict = self.decide_by_rules(action, topic, flags, identity);
         let (is_open, is_denied) = match verdict {
             AclDecision::Rule { rank, allow } => {
                 (service.is_first || self.role_name(rank).ends_with(EVERYTHING_ROLE), !allow)
@@ -68,7 +71,7 @@ impl RuleSet {
         let unnamed = || Identity { username: None, ..identity.clone() };
         let by_rules = verdict.is_allowed()
             && (!identity.username_only_denies
-                || self.decide_by_rules(action, topic, &unnamed()).is_allowed());
+                || self.decide_by_rules(action, topic, flags, &unnamed()).is_allowed());
         let is_will =
             |(will, is_allowed): &(String, bool)| will == topic && (*is_allowed || by_rules);
         let for_now = action == Action::Subscribe || service.will.as_ref().is_some_and(is_will);

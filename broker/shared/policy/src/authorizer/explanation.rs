@@ -1,10 +1,13 @@
-//! Explanations of authorisation decisions, as structured data and as text. Pure data.
+//! Explanations of authorisation decisions, as structured data and as text. Pure.
 
 use std::fmt;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use super::Action;
+use super::decision::AclDecision;
+use super::rule_set::RuleSet;
 use crate::record::Acl;
 
 /// A decision with its reason.
@@ -52,6 +55,35 @@ pub enum Because {
     NoReplayRule,
 }
 
+impl RuleSet {
+    pub(super) fn explain(&self, action: Action, verdict: AclDecision) -> Explanation {
+        let because = match verdict {
+            AclDecision::Rule { rank, .. } => self.explain_rule(rank),
+            AclDecision::Default { .. } => match action.access_kind() {
+                Some(kind) => Because::Default { kind: kind.as_str().to_owned() },
+                None => Because::NoReplayRule,
+            },
+            AclDecision::Asked { .. } => {
+                return Explanation { is_allowed: false, because: Because::SourceDecides };
+            }
+            AclDecision::Login { .. } => Because::SourceDecides,
+            AclDecision::ControlTopic => Because::ControlTopic,
+            AclDecision::ReservedTopic => Because::ReservedTopic,
+            AclDecision::UnknownUser => Because::UnknownUser,
+            AclDecision::AnonymousRefused => Because::AnonymousRefused,
+        };
+        Explanation { is_allowed: verdict.is_allowed(), because }
+    }
+
+    fn explain_rule(&self, rank: u32) -> Because {
+        let role = self.role_name(rank).to_owned();
+        match self.acl(rank) {
+            Some((_, acl)) => Because::Acl { role, acl: acl.clone() },
+            None => Because::WildcardSubscription { role },
+        }
+    }
+}
+
 impl fmt::Display for Explanation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let verb = if self.is_allowed { "allowed" } else { "denied" };
@@ -61,7 +93,7 @@ impl fmt::Display for Explanation {
                 "{verb} by role {role}: {} {} {} (priority {})",
                 if acl.allow { "allow" } else { "deny" },
                 acl.acl_type.as_str(),
-                acl.topic,
+                acl.described_topic(),
                 acl.priority,
             ),
             Because::WildcardSubscription { role } => {

@@ -7,7 +7,7 @@ use super::rule_set::RuleSet;
 use super::{Action, Authorizer, RuleSource};
 use crate::external_user::ExternalUser;
 use crate::permissions::synthetic_role_entry;
-use crate::record::DefaultAccess;
+use crate::record::{DefaultAccess, Flags};
 
 /// Compiled grants, kept with the login on the client's broker. Cheap to clone.
 #[derive(Debug, Clone)]
@@ -24,10 +24,13 @@ impl Grants {
 
     /// Decides an action that `client` [defers to its provider](Authorizer::is_deferred), as if the
     /// grants were in its stored username.
-    pub fn allow(&self, client: &Authorizer, action: Action, topic: &str) -> bool {
-        let decide = |rules: &RuleSet| rules.decide(action, topic, &client.identity);
+    pub fn allow(&self, client: &Authorizer, action: Action, topic: &str, flags: Flags) -> bool {
+        let decide = |rules: &RuleSet| rules.decide(action, topic, flags, &client.identity);
         decide(&self.0).is_allowed()
-            || matches!(decide(&client.rules), AclDecision::Asked { by_rules: true, .. })
+            || match decide(&client.rules) {
+                AclDecision::Asked { by_rules, .. } => by_rules,
+                verdict => verdict.is_allowed(),
+            }
     }
 }
 

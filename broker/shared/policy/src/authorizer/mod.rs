@@ -5,12 +5,14 @@
 //! lowest rank decides. It is compiled once for all clients with the same ordered roles. The
 //! per-client values of `%u` and `%c` are passed with each check.
 
+mod conditional_rules;
 mod decision;
 mod decision_cache;
 mod deferral;
 mod dollar_prefix_acls;
 mod explanation;
 mod external_user_grants;
+pub(crate) mod permission_diff;
 mod rule_set;
 mod rule_set_cache;
 mod shared_subscription;
@@ -35,8 +37,8 @@ use rule_set::RuleSet;
 pub(crate) use rule_set_cache::{RuleSetCache, RuleSource};
 
 use crate::digest::Digest;
-use crate::login_acl::{self, ANY_FLAGS, Flags, LoginAcl};
-use crate::record::AccessKind;
+use crate::login_acl::LoginAcl;
+use crate::record::{ANY_FLAGS, AccessKind, AclType, Flags, each_flag, flags};
 
 /// An operation that requires authorisation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -58,6 +60,17 @@ impl Action {
     /// All actions.
     pub const ALL: [Self; 5] =
         [Self::Publish, Self::Receive, Self::Subscribe, Self::Unsubscribe, Self::Replay];
+
+    /// The action that an ACL of this type applies to.
+    const fn of(acl_type: AclType) -> Self {
+        match acl_type {
+            AclType::PublishClientSend => Self::Publish,
+            AclType::PublishClientReceive => Self::Receive,
+            AclType::SubscribeLiteral | AclType::SubscribePattern => Self::Subscribe,
+            AclType::UnsubscribeLiteral | AclType::UnsubscribePattern => Self::Unsubscribe,
+            AclType::Replay => Self::Replay,
+        }
+    }
 
     /// The default access that applies if no ACL matches; `None` means deny.
     pub const fn access_kind(self) -> Option<AccessKind> {
@@ -136,6 +149,13 @@ impl Authorizer {
         }
     }
 
+    /// An authorizer with this client's identity and only default access.
+    pub(crate) fn without_roles(&self) -> Self {
+        let (source, defaults) = (RuleSource::Roles(Vec::new()), self.rules.default_access);
+        let rules = Arc::new(RuleSet::compile(source.key(defaults), source, defaults));
+        Self { rules, identity: self.identity.clone(), acl: None }
+    }
+
     /// Whether the client may perform the action on a topic name (publish, receive) or topic filter
     /// (subscribe, unsubscribe). Replay accepts either.
     ///
@@ -153,17 +173,36 @@ impl Authorizer {
     /// Whether a decision can depend on QoS or RETAIN, so that it can't be cached by topic.
     #[inline]
     pub fn depends_on_flags(&self) -> bool {
-        self.acl.as_ref().is_some_and(|acl| acl.depends_on_flags)
+        self.rules.conditional.depends_on_flags != [false; Action::ALL.len()]
+            || self.acl.as_ref().is_some_and(|acl| acl.depends_on_flags)
+    }
+
+    /// Whether a rule has a condition on shared subscriptions.
+    pub fn depends_on_share(&self) -> bool {
+        self.rules.conditional.depends_on_share
     }
 
     /// Rechecks a publish or subscription with its QoS and RETAIN flag. The other methods assume
     /// the most permissive values.
     #[inline]
     pub fn allows_flags(&self, action: Action, topic: &str, qos: QoS, retain: bool) -> bool {
-        !self.depends_on_flags() || {
-            let verdict = self.decide(action, topic, login_acl::flags(qos, retain));
-            verdict.is_allowed() || matches!(verdict, AclDecision::Asked { .. })
-        }
+        !self.depends_on_flags()
+            || match self.decide(action, topic, flags(qos, retain)) {
+                AclDecision::Asked { .. } if !self.has_flag_conditions(action) => true,
+                verdict => verdict.is_allowed(),
+            }
+    }
+
+    /// Whether an ACL of the policy for this action has a condition on QoS or RETAIN.
+    #[inline]
+    pub fn has_flag_conditions(&self, action: Action) -> bool {
+        self.rules.conditional.depends_on_flags[action as usize]
+    }
+
+    /// Whether the action is denied without asking the identity provider.
+    pub fn denies(&self, action: Action, topic: &str, qos: QoS, retain: bool) -> bool {
+        let verdict = self.decide(action, topic, flags(qos, retain));
+        !verdict.is_allowed() && !matches!(verdict, AclDecision::Asked { .. })
     }
 
     /// Whether the client may have a subscription with this QoS.
@@ -205,10 +244,27 @@ impl Authorizer {
         })
     }
 
-    /// The login ACL can deny anything, but its Allow rules only override default access.
+    /// The most permissive decision for any of `flags`.
     #[inline]
     fn decide(&self, action: Action, topic: &str, flags: Flags) -> AclDecision {
-        let verdict = self.rules.decide(action, topic, &self.identity);
+        match self.has_flag_conditions(action) {
+            true => self.decide_each_flag(action, topic, flags),
+            false => self.decide_once(action, topic, flags),
+        }
+    }
+
+    /// Deferral comes first: whether a provider is queried must not depend on the flags.
+    #[cold]
+    fn decide_each_flag(&self, action: Action, topic: &str, flags: Flags) -> AclDecision {
+        let all = each_flag(flags).map(|one| self.decide_once(action, topic, one));
+        all.min_by_key(|it| (!matches!(it, AclDecision::Asked { .. }), !it.is_allowed()))
+            .unwrap_or(AclDecision::Default { allow: false })
+    }
+
+    /// The login ACL can deny anything, but its Allow rules only override default access.
+    #[inline]
+    fn decide_once(&self, action: Action, topic: &str, flags: Flags) -> AclDecision {
+        let verdict = self.rules.decide(action, topic, flags, &self.identity);
         let Some(acl) = &self.acl else { return verdict };
         let real = shared_subscription::without_share_prefix(action, topic);
         let Some((rank, allow)) = acl.decide(action, real, flags) else { return verdict };
@@ -236,16 +292,20 @@ impl Authorizer {
 
     /// The decision if the provider leaves it to the ACLs and default access.
     pub fn allows_locally(&self, action: Action, topic: &str, qos: QoS, retain: bool) -> bool {
-        match self.decide(action, topic, login_acl::flags(qos, retain)) {
+        match self.decide(action, topic, flags(qos, retain)) {
             AclDecision::Asked { by_rules, .. } => by_rules,
             verdict => verdict.is_allowed(),
         }
     }
 
     /// Whether the client may read a stream with this filter. An HTTP service cannot grant that
-    /// alone, because it is not told the stream's name.
-    pub fn allows_stream_filter(&self, filter: &str, qos: QoS) -> bool {
+    /// alone, because it is not told the stream's name. Conditions on share names also apply to a
+    /// consumer `group`.
+    pub fn allows_stream_filter(&self, filter: &str, group: Option<&str>, qos: QoS) -> bool {
+        let group = group.filter(|_| self.depends_on_share());
         self.allows_subscription(filter, qos)
+            && group
+                .is_none_or(|it| self.allows_subscription(&format!("$share/{it}/{filter}"), qos))
             && (!self.uses_http_authorizer()
                 || self.allows_locally(Action::Subscribe, filter, qos, false))
     }
@@ -257,10 +317,11 @@ impl Authorizer {
 
     /// As [`Self::explain`], for a publish with this QoS and RETAIN flag.
     pub fn explain_flags(&self, topic: &str, qos: QoS, retain: bool) -> Explanation {
-        self.explain_for(Action::Publish, topic, login_acl::flags(qos, retain))
+        self.explain_for(Action::Publish, topic, flags(qos, retain))
     }
 
-    fn explain_for(&self, action: Action, topic: &str, flags: Flags) -> Explanation {
+    /// As [`Self::explain`], for the most permissive of these flags.
+    pub fn explain_for(&self, action: Action, topic: &str, flags: Flags) -> Explanation {
         match (self.decide(action, topic, flags), &self.acl) {
             (AclDecision::Login { rank, .. }, Some(acl)) => acl.explain(action, rank as usize),
             (verdict, _) => self.rules.explain(action, verdict),

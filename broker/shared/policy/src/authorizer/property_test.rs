@@ -53,8 +53,15 @@ fn often_shared(topic: impl Strategy<Value = String>) -> impl Strategy<Value = S
 }
 
 fn acl() -> impl Strategy<Value = Acl> {
-    (select(&AclType::ALL[..]), often_shared(filter()), -2..3, any::<bool>())
-        .prop_map(|(acl_type, topic, priority, allow)| Acl { acl_type, topic, priority, allow })
+    (select(&AclType::ALL[..]), often_shared(filter()), -2..3, any::<bool>()).prop_map(
+        |(acl_type, topic, priority, allow)| Acl {
+            acl_type,
+            topic,
+            priority,
+            allow,
+            conditions: None,
+        },
+    )
 }
 
 fn role(name: &'static str) -> impl Strategy<Value = Record> {
@@ -166,7 +173,7 @@ proptest! {
 }
 
 fn acl_of(acl_type: AclType, topic: &str, allow: bool) -> Acl {
-    Acl { acl_type, topic: topic.into(), priority: 0, allow }
+    Acl { acl_type, topic: topic.into(), priority: 0, allow, conditions: None }
 }
 
 fn policy_with(acls: Vec<Acl>, usernames: &[&str]) -> Policy {

@@ -3,15 +3,16 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
+use super::conditional_rules::ConditionalRules;
 use super::decision::AclDecision;
-use super::explanation::{Because, Explanation};
+use super::explanation::Explanation;
 use super::rule_set_cache::RuleSource;
 use super::trie::{Search, Trie, UNRANKED};
 use super::{Action, Identity, dollar_prefix_acls, shared_subscription};
 use crate::bad_placeholders::corrected_denial;
 use crate::digest::Digest;
 use crate::external_user::AuthorizationService;
-use crate::record::{Acl, AclType, DefaultAccess, Record, Role, Substitution};
+use crate::record::{Acl, AclType, DefaultAccess, Flags, Record, Role, Substitution};
 use crate::record_set::Entry;
 use crate::team;
 use mqtt_protocol::topic::{has_wildcard, matches};
@@ -25,7 +26,7 @@ pub(super) const CONTROL: &str = "$CONTROL";
 pub(crate) struct RuleSet {
     key: Digest,
     basis: Basis,
-    default_access: DefaultAccess,
+    pub(super) default_access: DefaultAccess,
     roles: Vec<Arc<Entry>>,
     /// Indexed by rank, which is the evaluation order.
     rules: Vec<Rule>,
@@ -34,6 +35,7 @@ pub(crate) struct RuleSet {
     subscribe: Trie,
     unsubscribe: Trie,
     replay: Trie,
+    pub(super) conditional: ConditionalRules,
     /// The group ACLs that [reach `$` filters](shared_subscription::reaches_dollar_filters), by action.
     dollar_groups: HashMap<Action, Trie>,
     /// The [prefix ACLs](dollar_prefix_acls), by action.
@@ -88,8 +90,7 @@ impl RuleSet {
             let uncorrected =
                 Self::compile_uncorrected(key, basis, compiled.roles.clone(), default_access);
             compiled.uncorrected = Some(Arc::new(uncorrected));
-            compiled.depends_on_identity =
-                Action::ALL.map(|action| compiled.trie(action).has_placeholders());
+            compiled.find_placeholders();
         }
         compiled
     }
@@ -111,6 +112,7 @@ impl RuleSet {
             subscribe: Trie::default(),
             unsubscribe: Trie::default(),
             replay: Trie::default(),
+            conditional: ConditionalRules::default(),
             dollar_groups: HashMap::new(),
             prefixes: HashMap::new(),
             uncorrected: None,
@@ -128,9 +130,13 @@ impl RuleSet {
                 compiled.add_role(index, role);
             }
         }
-        compiled.depends_on_identity =
-            Action::ALL.map(|action| compiled.trie(action).has_placeholders());
+        compiled.find_placeholders();
         compiled
+    }
+
+    fn find_placeholders(&mut self) {
+        self.depends_on_identity = Action::ALL
+            .map(|it| self.trie(it).has_placeholders() || self.conditional.has_placeholders(it));
     }
 
     const fn trie(&self, action: Action) -> &Trie {
@@ -198,6 +204,9 @@ impl RuleSet {
     }
 
     fn insert(&mut self, role: &Role, acl: &Acl, rank: u32, names: Substitution) {
+        if let Some(conditions) = &acl.conditions {
+            return self.conditional.insert(acl, conditions, rank, names);
+        }
         let topic = acl.topic.as_str();
         if let Some((action, scope)) = dollar_prefix_acls::action_and_filter(role, acl) {
             self.prefixes.entry(action).or_default().insert(&scope, rank, names);
@@ -245,6 +254,12 @@ impl RuleSet {
         (!allow).then(|| self.explain(action, AclDecision::Rule { rank, allow }))
     }
 
+    /// The ACLs for an action, in evaluation order.
+    pub(super) fn acls(&self, action: Action) -> impl Iterator<Item = &Acl> {
+        let all = (0..UNRANKED).take(self.rules.len()).filter_map(|rank| Some(self.acl(rank)?.1));
+        all.filter(move |acl| Action::of(acl.acl_type) == action)
+    }
+
     fn push(&mut self, rule: Rule) -> u32 {
         let rank = u32::try_from(self.rules.len()).unwrap_or(UNRANKED);
         self.rules.push(rule);
@@ -256,13 +271,19 @@ impl RuleSet {
     }
 
     /// The central authorisation decision. The caller resolves all prefixes except `$share/GROUP/`.
-    pub(super) fn decide(&self, action: Action, topic: &str, identity: &Identity) -> AclDecision {
-        let verdict = self.decide_by_basis(action, topic, identity);
+    pub(super) fn decide(
+        &self,
+        action: Action,
+        topic: &str,
+        flags: Flags,
+        identity: &Identity,
+    ) -> AclDecision {
+        let verdict = self.decide_by_basis(action, topic, flags, identity);
         match verdict {
             AclDecision::Rule { allow: true, .. } | AclDecision::Default { allow: true }
                 if identity.username_only_denies && self.depends_on_identity(action) =>
             {
-                self.decide_without_username(action, topic, identity)
+                self.decide_without_username(action, topic, flags, identity)
             }
             _ => verdict,
         }
@@ -273,17 +294,26 @@ impl RuleSet {
         &self,
         action: Action,
         topic: &str,
+        flags: Flags,
         identity: &Identity,
     ) -> AclDecision {
-        self.decide_by_basis(action, topic, &Identity { username: None, ..identity.clone() })
+        self.decide_by_basis(action, topic, flags, &Identity { username: None, ..identity.clone() })
     }
 
     #[inline(always)]
-    fn decide_by_basis(&self, action: Action, topic: &str, identity: &Identity) -> AclDecision {
+    fn decide_by_basis(
+        &self,
+        action: Action,
+        topic: &str,
+        flags: Flags,
+        identity: &Identity,
+    ) -> AclDecision {
         match &self.basis {
-            Basis::Roles => self.decide_by_rules(action, topic, identity),
-            Basis::Asked => self.decide_or_defer(action, topic, identity),
-            Basis::Service(service) => self.decide_with_service(service, action, topic, identity),
+            Basis::Roles => self.decide_by_rules(action, topic, flags, identity),
+            Basis::Asked => self.decide_or_defer(action, topic, flags, identity),
+            Basis::Service(service) => {
+                self.decide_with_service(service, action, topic, flags, identity)
+            }
             Basis::UnknownUser => AclDecision::UnknownUser,
             Basis::AnonymousRefused => AclDecision::AnonymousRefused,
         }
@@ -294,13 +324,17 @@ impl RuleSet {
         &self,
         action: Action,
         topic: &str,
+        flags: Flags,
         identity: &Identity,
     ) -> AclDecision {
         if action == Action::Publish && is_reserved(topic) {
             return AclDecision::ReservedTopic;
         }
         let real = shared_subscription::without_share_prefix(action, topic);
-        let rank = self.lowest_rank(self.trie(action), action, real, identity);
+        let mut rank = self.lowest_rank(self.trie(action), action, real, identity);
+        if !self.conditional.is_empty() {
+            rank = self.conditional.lowest_rank(action, [topic, real], flags, identity, rank);
+        }
         if real.len() == topic.len() || action == Action::Replay {
             return self.decision_at_rank(action, real, rank);
         }
@@ -344,6 +378,11 @@ impl RuleSet {
         if filter_decides { by_filter } else { by_group }
     }
 
+    /// The prefix that the share names of the client's team need.
+    pub(super) fn share_prefix(&self) -> Option<&str> {
+        Some(&self.share_prefix.as_ref()?.0)
+    }
+
     /// The denial of a share name without the prefix of the client's team.
     pub(super) fn foreign_share_denial(&self, name: &str) -> Option<AclDecision> {
         let (prefix, rank) = self.share_prefix.as_ref()?;
@@ -374,7 +413,7 @@ impl RuleSet {
     }
 
     /// The ACL with this rank, and its role.
-    fn acl(&self, rank: u32) -> Option<(&Role, &Acl)> {
+    pub(super) fn acl(&self, rank: u32) -> Option<(&Role, &Acl)> {
         let rule = self.rules.get(rank as usize)?;
         let Record::Role(role) = &*self.roles[rule.role].record else { return None };
         Some((role, &role.acls[rule.acl?]))
@@ -418,33 +457,6 @@ impl RuleSet {
             Action::Replay => (Search::TopicFilter, UNRANKED),
         };
         patterns.search(search, topic, identity, bound)
-    }
-
-    pub(super) fn explain(&self, action: Action, verdict: AclDecision) -> Explanation {
-        let because = match verdict {
-            AclDecision::Rule { rank, .. } => self.explain_rule(rank),
-            AclDecision::Default { .. } => match action.access_kind() {
-                Some(kind) => Because::Default { kind: kind.as_str().to_owned() },
-                None => Because::NoReplayRule,
-            },
-            AclDecision::Asked { .. } => {
-                return Explanation { is_allowed: false, because: Because::SourceDecides };
-            }
-            AclDecision::Login { .. } => Because::SourceDecides,
-            AclDecision::ControlTopic => Because::ControlTopic,
-            AclDecision::ReservedTopic => Because::ReservedTopic,
-            AclDecision::UnknownUser => Because::UnknownUser,
-            AclDecision::AnonymousRefused => Because::AnonymousRefused,
-        };
-        Explanation { is_allowed: verdict.is_allowed(), because }
-    }
-
-    fn explain_rule(&self, rank: u32) -> Because {
-        let role = self.role_name(rank).to_owned();
-        match self.acl(rank) {
-            Some((_, acl)) => Because::Acl { role, acl: acl.clone() },
-            None => Because::WildcardSubscription { role },
-        }
     }
 }
 

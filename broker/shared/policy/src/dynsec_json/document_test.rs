@@ -117,12 +117,14 @@ fn sample() -> Policy {
             topic: "fleet/%u/#".into(),
             priority: 0,
             allow: true,
+            conditions: None,
         },
         Acl {
             acl_type: AclType::PublishClientSend,
             topic: "fleet/%u/telemetry/#".into(),
             priority: 7,
             allow: true,
+            conditions: None,
         },
     ];
     role.allow_wildcard_subscriptions = false;

@@ -233,7 +233,7 @@ struct AclEntry<'a> {
 
 impl<'a> From<&'a Acl> for AclEntry<'a> {
     fn from(acl: &'a Acl) -> Self {
-        let Acl { acl_type, topic, priority, allow } = acl;
+        let Acl { acl_type, topic, priority, allow, .. } = acl;
         Self { acltype: AclType::as_str(*acl_type), topic, priority: *priority, allow: *allow }
     }
 }

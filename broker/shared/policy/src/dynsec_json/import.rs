@@ -168,7 +168,7 @@ impl Reader {
             } else if seen.insert((acl_type, topic.clone())) {
                 let priority = priority(entry, 0);
                 let allow = allows(entry);
-                let acl = Acl { acl_type, topic, priority, allow };
+                let acl = Acl { acl_type, topic, priority, allow, conditions: None };
                 if let Some(mistake) = PlaceholderError::in_acl(&acl) {
                     self.bad_placeholders.push(SkippedEntry {
                         path,

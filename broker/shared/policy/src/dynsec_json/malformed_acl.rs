@@ -19,7 +19,13 @@ pub(super) fn add_intended_denials(acls: &mut Vec<Acl>, entry: &Map<String, Valu
         let is_same = |acl: &Acl| acl.acl_type == acl_type && acl.topic == topic;
         acls.retain(|acl| !is_same(acl) || acl.priority >= priority);
         if !acls.iter().any(is_same) {
-            acls.push(Acl { acl_type, topic: topic.clone(), priority, allow: false });
+            acls.push(Acl {
+                acl_type,
+                topic: topic.clone(),
+                priority,
+                allow: false,
+                conditions: None,
+            });
         }
     }
 }

@@ -8,10 +8,10 @@ mod parse;
 mod tests;
 
 use mqtt_protocol::topic::{covers, has_wildcard, matches, overlaps};
-use mqtt_protocol::types::QoS;
 use serde::{Deserialize, Serialize};
 
 use crate::external_user::{ExternalUser, SOURCE_ROLE};
+use crate::record::{ANY_FLAGS, Conditions, Flags, Share};
 use crate::{Acl, AclType, Action, Because, Explanation, Role, Substitution};
 
 pub use parse::{InvalidAcl, parse};
@@ -20,14 +20,6 @@ const USERNAME: &str = "${username}";
 const CLIENT_ID: &str = "${clientid}";
 /// Maximum length of a placeholder value. Bounds the memory that long client names can consume.
 const VALUE_BYTES_MAX: usize = 256;
-
-/// A set of PUBLISH or SUBSCRIBE flags: bits 0 to 2 are the QoS levels, and 3 to 5 the same with RETAIN.
-pub(crate) type Flags = u8;
-pub(crate) const ANY_FLAGS: Flags = 0b111_111;
-
-pub(crate) const fn flags(qos: QoS, retain: bool) -> Flags {
-    1 << (qos.as_u8() + if retain { 3 } else { 0 })
-}
 
 /// One topic of one entry of the ACL. Its JSON is stored with sessions.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -141,7 +133,8 @@ impl LoginRule {
             (_, Topics::Eq(_)) => AclType::SubscribeLiteral,
             _ => AclType::SubscribePattern,
         };
-        Acl { acl_type, topic: self.topic().to_owned(), priority: 0, allow: self.allow }
+        let conditions = Conditions::new(self.flags(action), Share::Any);
+        Acl { acl_type, topic: self.topic().to_owned(), priority: 0, allow: self.allow, conditions }
     }
 }
 
@@ -149,7 +142,7 @@ fn role_name(user: &ExternalUser) -> String {
     format!("{SOURCE_ROLE}{}:acl", user.source)
 }
 
-/// The user's ACL as a role, for display only: a role has no conditions on flags.
+/// The user's ACL as a role, for display only.
 pub(crate) fn as_role(user: &ExternalUser) -> Role {
     let acls = user.acl.iter().flat_map(|rule| {
         let actions = [Action::Publish, Action::Subscribe].into_iter();

@@ -1,3 +1,4 @@
+use mqtt_protocol::types::QoS;
 use serde_json::{Value, json};
 
 use super::*;
@@ -17,7 +18,13 @@ fn with(mut rule: Value, key: &str, value: Value) -> Value {
 /// The cluster allows `open/#`, denies `closed/#`, and leaves the rest to default access.
 fn policy() -> Policy {
     let acls = [("open/#", true), ("closed/#", false)].map(|(topic, allow)| {
-        AclType::ALL.map(|acl_type| Acl { acl_type, topic: topic.into(), priority: 0, allow })
+        AclType::ALL.map(|acl_type| Acl {
+            acl_type,
+            topic: topic.into(),
+            priority: 0,
+            allow,
+            conditions: None,
+        })
     });
     let roles = vec![RoleAssignment::new("r")];
     let group = Group { name: EVERYONE.into(), roles, ..Group::default() };
@@ -57,7 +64,7 @@ fn the_first_matching_rule_decides_and_the_cluster_policy_is_the_fallback() {
     check(&ann, Receive, "open/b/b more/x", "open/a/b");
     let why = ann.explain(Publish, "open/a").to_string();
     assert!(why.contains("$source:web:acl: deny publishClientSend open/a/#"), "{why}");
-    assert_eq!(policy().roles_of(&user(&acl).stored_name("ann"))[0].acls.len(), 6);
+    assert_eq!(policy().roles_of(&user(&acl).stored_name("ann"), "c")[0].acls.len(), 6);
 }
 
 #[test]

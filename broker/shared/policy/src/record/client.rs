@@ -36,6 +36,9 @@ pub struct Client {
     /// with older brokers.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub scram: Option<ScramCredential>,
+    /// The password that also stays valid during a rotation.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub previous_password: Option<Box<PreviousPassword>>,
     /// Whether the user may authenticate with a verified client certificate.
     #[serde(default)]
     pub certificate: bool,
@@ -63,7 +66,25 @@ pub struct Client {
     pub quotas: Quotas,
 }
 
+/// A password that is being replaced.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct PreviousPassword {
+    /// Its hash.
+    pub password: PasswordHash,
+    /// Its SCRAM-SHA-256 credential, with the same salt as the current one.
+    pub scram: Option<ScramCredential>,
+    /// When the current password was set, in Unix seconds.
+    pub since: u64,
+    /// When logins with it end, in Unix seconds. Removing it from the record also ends connections.
+    pub until: u64,
+}
+
 impl Client {
+    /// The previous password, if it admits logins at this Unix time.
+    pub fn previous_password_at(&self, seconds: u64) -> Option<&PreviousPassword> {
+        self.previous_password.as_deref().filter(|it| seconds < it.until)
+    }
+
     /// Whether the user may use this client ID.
     pub fn allows_client_id(&self, client_id: &str) -> bool {
         self.client_ids.is_empty() || self.client_ids.iter().any(|p| p.matches(client_id))

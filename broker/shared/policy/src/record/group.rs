@@ -58,7 +58,7 @@ impl RoleAssignment {
         Self { name: name.into(), priority: clamp_priority(priority.into()) }
     }
 
-    fn evaluation_key(&self) -> (Reverse<i32>, &str) {
+    pub(crate) fn evaluation_key(&self) -> (Reverse<i32>, &str) {
         (Reverse(self.priority), &self.name)
     }
 }

@@ -4,6 +4,7 @@
 //! Authorisation ignores references to missing records, as Mosquitto does when it loads its file.
 
 mod client;
+mod conditions;
 mod group;
 mod role;
 mod settings;
@@ -19,7 +20,9 @@ use crate::digest::digest_of;
 use crate::password::PasswordHash;
 
 pub use broker_records::{InvalidKey, RecordKey, RecordKind};
-pub use client::{Client, ClientIdPattern, GroupMembership, Quotas};
+pub use client::{Client, ClientIdPattern, GroupMembership, PreviousPassword, Quotas};
+pub(crate) use conditions::each_flag;
+pub use conditions::{ANY_FLAGS, Conditions, Flags, Share, flags, flags_matching};
 pub use group::{Group, RoleAssignment};
 pub use role::{Acl, AclType, Role, Substitution};
 pub use settings::{AccessKind, DefaultAccess, Settings};
@@ -110,6 +113,16 @@ impl Record {
     /// Whether it has an `$emqx$` password hash, which brokers below feature level 9 cannot read.
     pub fn has_emqx_hash(&self) -> bool {
         matches!(self, Self::Client(client) if client.password.iter().any(PasswordHash::is_emqx_form))
+    }
+
+    /// Whether it has a condition or a previous password, which brokers below feature level 10 would ignore.
+    pub fn needs_level_10(&self) -> bool {
+        match self {
+            Self::Client(client) => client.previous_password.is_some(),
+            Self::Group(group) => group.name.starts_with(crate::client_selector::GROUP_PREFIX),
+            Self::Role(role) => role.has_conditions(),
+            Self::Settings(_) | Self::Other(_) => false,
+        }
     }
 
     /// Whether brokers below feature level 4 can read it.

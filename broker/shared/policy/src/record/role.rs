@@ -6,7 +6,7 @@ use std::collections::HashSet;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::{DefaultAccess, clamp_priority};
+use super::{Conditions, DefaultAccess, clamp_priority};
 
 /// A named list of ACLs.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -87,6 +87,11 @@ impl Role {
         self.acls.iter().any(|acl| acl.acl_type == AclType::Replay)
     }
 
+    /// Whether any ACL has conditions.
+    pub fn has_conditions(&self) -> bool {
+        self.acls.iter().any(|acl| acl.conditions.is_some())
+    }
+
     /// Whether the operator generated the role. Its name prefix is reserved for the operator.
     pub(crate) fn is_from_operator(&self) -> bool {
         self.name.starts_with("k8s:")
@@ -110,9 +115,10 @@ impl Role {
         for acl in &mut self.acls {
             acl.priority = clamp_priority(acl.priority.into());
         }
-        // A later ACL with the same type and topic would never be evaluated.
+        // A later ACL with the same type, topic and conditions would never be evaluated.
         let mut seen = HashSet::new();
-        self.acls.retain(|acl| seen.insert((acl.acl_type, acl.topic.clone())));
+        self.acls
+            .retain(|acl| seen.insert((acl.acl_type, acl.topic.clone(), acl.conditions.clone())));
         // This is the evaluation order. The sort is stable, so ties keep their order.
         self.acls.sort_by_key(|acl| (acl.acl_type, Reverse(acl.priority)));
     }
@@ -132,6 +138,16 @@ pub struct Acl {
     pub priority: i32,
     /// True to allow, false to deny.
     pub allow: bool,
+    /// Restricts a publish or subscribe ACL to some packets. Only an MqttAcl sets it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub conditions: Option<Box<Conditions>>,
+}
+
+impl Acl {
+    /// The topic, followed by any conditions.
+    pub fn described_topic(&self) -> String {
+        self.conditions.as_ref().map_or(self.topic.clone(), |it| format!("{}{it}", self.topic))
+    }
 }
 
 /// The action that an ACL applies to. A role's ACLs are listed in this order.

@@ -101,6 +101,13 @@ pub struct ScramChallenge {
 }
 
 impl ScramChallenge {
+    /// The same exchange for another credential. It can succeed only if the salt and cost are equal.
+    #[must_use]
+    pub fn with_credential(&self, credential: ScramCredential) -> Self {
+        let Self { header, nonce, signed, .. } = self;
+        Self { credential, header: header.clone(), nonce: nonce.clone(), signed: signed.clone() }
+    }
+
     /// Verifies client-final-message and returns server-final-message. The time taken does not
     /// depend on whether the proof is correct.
     ///

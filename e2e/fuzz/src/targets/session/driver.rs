@@ -102,7 +102,13 @@ fn policy(variant: usize) -> Option<Policy> {
         unsubscribe: variant & 8 == 0,
     };
     let mut role = Role::new("role");
-    let acl = |acl_type| Acl { acl_type, topic: "a/#".to_owned(), priority: 0, allow: true };
+    let acl = |acl_type| Acl {
+        acl_type,
+        topic: "a/#".to_owned(),
+        priority: 0,
+        allow: true,
+        conditions: None,
+    };
     role.acls = vec![acl(AclType::PublishClientSend), acl(AclType::SubscribePattern)];
     let anyone = Group { name: "anyone".to_owned(), ..Group::default() };
     let anonymous_group = Some("anyone".to_owned());
@@ -328,8 +334,7 @@ impl Driver {
                 engine.on_exchange(now, connection, ExchangeOutcome::Continue { data });
             }
             Effect::ContinueExchange { connection, .. } if is_good => {
-                let outcome =
-                    ExchangeOutcome::Proved { username: "u".into(), data: Box::default() };
+                let outcome = proved();
                 engine.on_exchange(now, connection, outcome);
             }
             Effect::BeginExchange { connection, .. }
@@ -401,4 +406,8 @@ impl Driver {
         assert_eq!(counters.in_flight_bytes, 0, "bytes in flight are left");
         assert!(self.engine.local_filters().is_empty(), "interest is left");
     }
+}
+
+fn proved() -> ExchangeOutcome {
+    ExchangeOutcome::Proved { is_previous: false, username: "u".into(), data: Box::default() }
 }

@@ -169,6 +169,7 @@ impl Replay<'_> {
     fn proof(&mut self, id: ConnectionId, data: &[u8]) -> ExchangeOutcome {
         match self.challenges.remove(&id).unwrap().finish(data) {
             Ok(message) => ExchangeOutcome::Proved {
+                is_previous: false,
                 username: "user".into(),
                 data: message.into_bytes().into(),
             },
