@@ -21,12 +21,15 @@ pub(super) fn commands(page: &str) -> Interface {
         let inherited = globals.iter().flat_map(|(_, options)| arguments(options));
         for entry in arguments(help).into_iter().chain(inherited) {
             let (syntax, description) = entry.split_once("  ").unwrap_or((&entry, ""));
-            let flags = Vec::from_iter(syntax.split([' ', ',']).filter(|it| it.starts_with('-')));
+            let flags =
+                Vec::from_iter(syntax.split([' ', ',', '[']).filter(|it| it.starts_with('-')));
             position += usize::from(flags.is_empty());
             let name = flags.last().map_or(format!("argument {position}"), ToString::to_string);
             let provides = &mut interface.item(&format!("{command} {name}")).provides;
             if !flags.is_empty() {
-                provides.insert(format!("{} values", syntax.matches('<').count()));
+                // A value in `[=…]` is optional.
+                let forms = syntax.split("[=").take(1).chain([syntax]);
+                provides.extend(forms.map(|it| format!("{} values", it.matches('<').count())));
             }
             provides.extend(flags.into_iter().map(Into::into).chain(annotations(description)));
         }
