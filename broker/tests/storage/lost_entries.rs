@@ -17,7 +17,7 @@ use crate::support::disk::SmallDisk;
 use crate::support::eventually;
 use crate::support::node::policy;
 
-const COPIES: &str = "queues/entries";
+pub(super) const COPIES: &str = "queues/entries";
 
 fn replay(broker: &Broker) -> Reader {
     Reader::of(broker, "reader", "$stream/plant/@first/#")
@@ -201,12 +201,12 @@ fn one_of_two_voters_is_repaired_by_the_other() {
     replay(&brokers[leader]).expect(0..5);
 }
 
-fn find(bytes: &[u8], text: &str) -> Option<usize> {
+pub(super) fn find(bytes: &[u8], text: &str) -> Option<usize> {
     bytes.windows(text.len()).position(|window| window == text.as_bytes())
 }
 
 /// Zeroes the first occurrence of a text in the log.
-fn lose_entry_with(broker: &Broker, text: &str) {
+pub(super) fn lose_entry_with(broker: &Broker, text: &str) {
     let (path, mut bytes) = read_all(paths(&broker.raw.data_dir.join("log"))).pop_first().unwrap();
     let at = find(&bytes, text).unwrap();
     bytes[at..at + text.len()].fill(0);

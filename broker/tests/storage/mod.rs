@@ -9,6 +9,7 @@ mod full_disk;
 mod identity;
 mod kill;
 mod lost_entries;
+mod packet_identifiers;
 mod queues_on_disk;
 mod recovery;
 mod released;

@@ -49,7 +49,7 @@ fn confirm(broker: &Broker, code: u16, part: &str) {
     assert!(answer.0 == code && answer.1.contains(part), "{answer:?}");
 }
 
-fn recover(broker: &Broker, others: usize) {
+pub(super) fn recover(broker: &Broker, others: usize) {
     plan(broker, others);
     confirm(broker, 200, r#""recovered":true"#);
 }
