@@ -27,8 +27,12 @@ fn watch(broker: &Broker, client_id: &str, filter: &str) -> Client {
 
 /// A client with the retained will `offline`.
 fn device(broker: &Broker, name: &str) -> Client {
+    device_with_will(broker, name, b"offline")
+}
+
+fn device_with_will(broker: &Broker, name: &str, payload: &[u8]) -> Client {
     let topic = format!("status/{name}");
-    let will = Message { retain: true, ..Message::new(&topic, b"offline", QoS::AtLeastOnce) };
+    let will = Message { retain: true, ..Message::new(&topic, payload, QoS::AtLeastOnce) };
     let options = Options::new(name).login(Some("pump"), Some(b"secret")).session(Session::Clean);
     let connect = connect_with(options.will(delayed_will(will, 0)));
     eventually("the device is let in", || {
@@ -82,14 +86,33 @@ fn wills_are_published_when_a_broker_is_stopped() {
     all_wills_come(Durability::Quorum, |broker| broker.process.signal("TERM"));
 }
 
+/// A lagging broker drops a will rather than deliver it late. Every takeover must therefore keep the
+/// order, but one without a will is repeated.
 #[test]
 fn a_will_comes_before_the_message_of_the_connection_that_takes_over() {
     let (brokers, mut watcher) = watched(Durability::Quorum);
-    let mut connections = vec![device(&brokers[1], "a")];
-    for number in [0, 0, 2, 1, 2, 0, 1, 1] {
-        connections.push(announced(&brokers[number], "a"));
-        let seen = [watcher.live_message(), watcher.live_message()];
-        assert_eq!(seen, [status("a", "offline"), status("a", "online")]);
+    let mut connections = vec![device_with_will(&brokers[1], "a", b"offline 0")];
+    // Returns whether the previous connection's will was delivered.
+    let mut take_over = |broker: &Broker| {
+        let number = connections.len();
+        let mut client = device_with_will(broker, "a", format!("offline {number}").as_bytes());
+        client.send(&publish_qos1("status/a", format!("online {number}").as_bytes(), true));
+        client.expect(PUBACK);
+        connections.push(client);
+        let first = watcher.live_message();
+        let has_will = first == status("a", &format!("offline {}", number - 1));
+        let last = if has_will { watcher.live_message() } else { first };
+        assert_eq!(last, status("a", &format!("online {number}")));
+        has_will
+    };
+    for [from, to] in [1, 0, 0, 2, 1, 2, 0, 1, 1].array_windows() {
+        eventually("a takeover delivers the will", || {
+            let has_will = take_over(&brokers[*to]);
+            if !has_will {
+                take_over(&brokers[*from]);
+            }
+            has_will
+        });
     }
 }
 
