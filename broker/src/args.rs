@@ -18,6 +18,10 @@ pub struct Args {
     /// Print the version.
     #[arg(long, short = 'V')]
     pub version: bool,
+    /// Always an error. Without it, clap would suggest `--config-file`, which reads a
+    /// `mosquitto.conf`.
+    #[arg(long, hide = true)]
+    pub config: Option<PathBuf>,
     /// Mosquitto-compatible options.
     #[command(flatten)]
     pub mosquitto: MosquittoArgs,

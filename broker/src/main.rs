@@ -38,6 +38,9 @@ fn main() -> ExitCode {
         || matches!(&args.command, Some(Command::Run(run)) if run.mosquitto.is_given());
     let result = match args.command {
         _ if args.version => print(&format!("mqtt-broker {}", *VERSION)),
+        _ if args.config.is_some() => Err(anyhow::anyhow!(
+            "--config must follow a command, as in: mqtt-broker run --config broker.toml"
+        )),
         Some(_) if args.mosquitto.is_given() => Err(anyhow::anyhow!(
             "-c, -p, -v, -q, -d and --test-config must follow run, or be used without a command"
         )),
@@ -107,6 +110,9 @@ fn run(args: &RunArgs) -> anyhow::Result<()> {
 
 fn check(args: &CheckArgs) -> anyhow::Result<()> {
     let loaded = run::load(&args.config)?;
+    for warning in &loaded.warnings {
+        writeln!(std::io::stderr(), "{warning}")?;
+    }
     print(&format!("{} is valid, digest {}", args.config.display(), loaded.digest))
 }
 

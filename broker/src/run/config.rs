@@ -2,7 +2,9 @@
 
 use std::path::{Path, PathBuf};
 
-use broker_config::{Config, Discovery as ConfiguredDiscovery, EntryError, ParseError};
+use broker_config::{
+    Authentication, Config, Discovery as ConfiguredDiscovery, EntryError, ParseError,
+};
 use broker_core::cluster_state::{FEATURE_LEVEL_MAX, RetainedLimits};
 use broker_core::engine::EngineConfig;
 use broker_core::state::SessionLimits;
@@ -73,6 +75,9 @@ pub enum LoadError {
     /// A `mosquitto.conf` can't be used.
     #[error(transparent)]
     Mosquitto(#[from] ConfErrors),
+    /// A TOML file was given in place of a `mosquitto.conf`.
+    #[error("{0} is not a mosquitto.conf: use mqtt-broker run --config {0}")]
+    NotMosquitto(String),
     /// The temporary data directory cannot be created.
     #[error("cannot create the temporary data directory {}", path.display())]
     TransientFolder {
@@ -108,11 +113,12 @@ pub fn load(path: &Path) -> Result<LoadedConfig, LoadError> {
         .map_err(|source| LoadError::Read { path: path.to_owned(), source })?;
     let mut config = Config::parse_with(&text, |name| std::env::var(name).ok())
         .map_err(|source| LoadError::Parse { path: path.to_owned(), source })?;
-    let warnings = super::schema_files::read(&mut config.integrations.schemas)
+    let mut warnings = super::schema_files::read(&mut config.integrations.schemas)
         .map_err(|error| LoadError::Rule { path: path.to_owned(), error })?;
     broker_kinds::extensions::files::read_modules(&mut config.integrations.extensions)
         .map_err(|error| LoadError::Rule { path: path.to_owned(), error })?;
     super::integrations::check(&config, path)?;
+    warnings.extend(anonymous_access_warning(&config));
     Ok(LoadedConfig {
         config,
         digest: Digest::of(text.as_bytes()).to_string(),
@@ -123,13 +129,34 @@ pub fn load(path: &Path) -> Result<LoadedConfig, LoadError> {
     })
 }
 
+/// Warns of a setting that seems to admit anonymous clients, but does not.
+fn anonymous_access_warning(config: &Config) -> Option<String> {
+    let mut closed = config.listeners.iter().filter(|listener| !listener.anonymous);
+    let is_all_closed = closed.clone().count() == config.listeners.len();
+    let listener = closed.find(|listener| {
+        let policy = listener.policy.as_ref().map(|own| &own.paths).or(config.policy.as_ref());
+        listener.allows(Authentication::Anonymous)
+            || is_all_closed && policy.is_some_and(|policy| policy.trust_anonymous)
+    })?;
+    Some(format!(
+        "listener {:?} refuses anonymous clients: to admit them, set anonymous = true in its \
+         [[listeners]] table",
+        listener.name
+    ))
+}
+
 /// Reads a `mosquitto.conf`, or uses Mosquitto's defaults without one.
 ///
 /// # Errors
 /// [`LoadError`] with every invalid setting and significant unsupported setting.
 pub fn load_mosquitto(args: &MosquittoArgs) -> Result<LoadedConfig, LoadError> {
     let place = TempDataDir::unique_path()?;
-    let mut translation = translate_mosquitto(args, &place)?;
+    let mut translation = translate_mosquitto(args, &place).map_err(|errors| {
+        match args.file().extension().is_some_and(|extension| extension == "toml") {
+            true => LoadError::NotMosquitto(args.file().display().to_string()),
+            false => errors.into(),
+        }
+    })?;
     let stays_root = privileges::choose_user(&mut translation, args.file());
     let text = translation.config.render();
     let path = args.file().to_owned();
@@ -165,7 +192,7 @@ pub(super) fn apply_memory_budget(mut config: Config, budget: Option<u64>) -> Co
     let (sessions, retained) =
         (config.sessions.with_budget(budget), config.retained.with_budget(budget));
     if config.cluster.is_none() {
-        config.devices.enabled.get_or_insert(false);
+        config.devices.enabled.get_or_insert(config.devices.has_alerts());
     }
     Config { sessions, retained, devices: config.devices.with_budget(budget), ..config }
 }

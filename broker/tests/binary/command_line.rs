@@ -2,7 +2,9 @@
 
 use test_servers::Pki;
 
+use crate::support::client::Client;
 use crate::support::process::{config, program, write_config};
+use crate::support::standalone::Standalone;
 
 fn run(arguments: &[&str]) -> (Option<i32>, String, String) {
     let output = program().args(arguments).output().unwrap();
@@ -81,4 +83,40 @@ fn a_config_that_mosquitto_rejects_exits_with_mosquittos_exit_code() {
     assert_eq!(code(&name, "--unknown"), Some(3));
     assert_eq!(code(&name, "-h"), Some(0));
     assert_eq!(code(env!("CARGO_BIN_EXE_mqtt-broker").as_ref(), "--unknown"), Some(2));
+}
+
+#[test]
+fn every_attempt_to_admit_anonymous_clients_leads_to_the_setting_that_does() {
+    let mut broker = Standalone::new("");
+    let open = std::fs::read_to_string(&broker.config).unwrap();
+    let closed = open.replace("anonymous = true\n", "");
+    let check = |text: &str| {
+        std::fs::write(&broker.config, text).unwrap();
+        run(&["check", "--config", broker.config.to_str().unwrap()]).2
+    };
+    for attempt in [
+        closed.replace("[policy]\n", ""),
+        closed.replace("[policy]\n", "[policy]\nallow_anonymous = true\n"),
+        closed.replace("[policy]\n", "[policy]\ntrust_anonymous = true\n"),
+        closed.clone() + "allow_anonymous = true\n",
+        closed.clone() + "authentication = ['anonymous']\n",
+    ] {
+        let hint = check(&attempt);
+        assert!(hint.contains("set anonymous = true in"), "{attempt}\n{hint}");
+    }
+    assert_eq!(check(&closed), "");
+    assert_eq!(check(&open.replace("[policy]\n", "[policy]\ntrust_anonymous = true\n")), "");
+    broker.listen(&["run", "--config", "broker.toml"]).unwrap();
+    assert_eq!(Client::plain(broker.address).connect("pump", None, b""), 0);
+}
+
+#[test]
+fn a_misplaced_broker_toml_gets_one_line_with_the_right_command() {
+    let broker = Standalone::new("");
+    let path = broker.config.to_str().unwrap();
+    for arguments in [&["--config", path][..], &["--config-file", path], &["run", "-c", path]] {
+        let (code, _, err) = run(arguments);
+        assert_ne!(code, Some(0));
+        assert!(err.contains("mqtt-broker run --config ") && err.lines().count() == 1, "{err}");
+    }
 }

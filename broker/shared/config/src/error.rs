@@ -19,7 +19,7 @@ pub enum ParseError {
         message: String,
     },
     /// A key that does not exist.
-    #[error("line {line}: unknown key {key:?}{}", suggestion(nearest.as_deref(), valid))]
+    #[error("line {line}: unknown key {key:?}{}", suggestion(key, nearest.as_deref(), valid))]
     UnknownKey {
         /// The 1-based line number.
         line: usize,
@@ -45,8 +45,10 @@ pub enum ParseError {
     Invalid(#[from] ConfigError),
 }
 
-fn suggestion(nearest: Option<&str>, valid: &[String]) -> String {
+fn suggestion(key: &str, nearest: Option<&str>, valid: &[String]) -> String {
     match nearest {
+        // Mosquitto's directive. The most similar key, `trust_anonymous`, admits nobody.
+        _ if key == "allow_anonymous" => "; set anonymous = true in [[listeners]]".to_owned(),
         Some(nearest) => format!("; did you mean {nearest:?}?"),
         None => format!("; the valid keys are {}", valid.join(", ")),
     }
@@ -126,8 +128,9 @@ pub enum ConfigError {
     PolicyInCluster,
     /// A stand-alone broker has no access policy.
     #[error(
-        "[policy] is missing: a stand-alone broker requires an access policy; add the section, and \
-         leave it empty to allow everything"
+        "[policy] is missing: a stand-alone broker requires an access policy; add the section with \
+         a password_file, or, to allow everything, leave it empty and set anonymous = true in \
+         [[listeners]]"
     )]
     NoPolicy,
     /// Two mutually exclusive policy formats are set.
