@@ -2,6 +2,7 @@
 
 mod cloud;
 mod cloud_server;
+mod edge_guide;
 mod faults;
 mod mosquitto;
 pub(crate) mod rig;

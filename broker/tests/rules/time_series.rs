@@ -1,9 +1,12 @@
-//! The manual's InfluxDB and ClickHouse recipes, against the real servers.
+//! The manual's time series recipes, against the real servers.
+
+use std::process::Command;
 
 use serde_json::{Value, json};
-use test_servers::HttpServer;
+use test_servers::{HttpServer, Postgres};
 
 use super::fixture::Single;
+use super::{database, insert, rule};
 
 const GUIDE: &str = include_str!("../../../docs/guides/time-series.md");
 /// Sites and notes, with the delimiters of both formats.
@@ -107,4 +110,41 @@ fn clickhouse_stores_a_missing_reading_as_null() {
     broker.publish("fleet/1", &[r#"{"site": "north"}"#]);
     broker.drained("r");
     assert_eq!(query("SELECT isNull(celsius) FROM readings").trim(), "1");
+}
+
+#[test]
+fn postgresql_averages_count_a_retried_reading_once() {
+    let Some(postgres) = Postgres::start() else { return };
+    let blocks =
+        |start| Vec::from_iter(GUIDE.split(start).skip(1).filter_map(|it| it.split("```").next()));
+    let [tables, cleanup, ..] = blocks("```sql\n")[..] else { panic!("two SQL blocks") };
+    let action = insert("postgresql", blocks("statement: |\n")[0]);
+    let mut broker = Single::started(&format!(
+        "{}{}ordered = {}\n",
+        database("postgresql", &postgres.server, &postgres.server.address()),
+        rule("r", recipe("Per-minute", "sql: "), &[&action]),
+        recipe("Per-minute", "ordered: "),
+    ));
+    // The readings stay queued while the tables are missing.
+    let readings = ["20", "20", "24.5", "null"].map(|it| format!(r#"{{"celsius": {it}}}"#));
+    broker.publish("fleet/1", &readings.each_ref().map(String::as_str));
+    broker.alone.kill();
+    let [data, copy] = ["data", "copy"].map(|name| broker.path(name));
+    assert!(Command::new("cp").arg("-a").args([&data, &copy]).status().unwrap().success());
+    postgres.sql(tables);
+    let deliver = |broker: &mut Single| {
+        broker.start();
+        broker.until("r", |status| status.counts.delivered == 3);
+        broker.alone.kill();
+        postgres.sql(
+            "SELECT device, sum(readings), sum(average * readings) FROM minutes \
+             WHERE extract(second FROM minute) = 0 AND minute > now() - interval '1 day' GROUP BY 1",
+        )
+    };
+    assert_eq!(deliver(&mut broker), "pump|3|64.5");
+    postgres.sql(cleanup);
+    // The copy knows of no delivery, like a broker that crashed before the confirmation.
+    std::fs::remove_dir_all(&data).unwrap();
+    std::fs::rename(copy, data).unwrap();
+    assert_eq!(deliver(&mut broker), "pump|3|64.5");
 }
