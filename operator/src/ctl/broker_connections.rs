@@ -134,17 +134,23 @@ impl Brokers {
     }
 
     /// The brokers that have the cluster's state, the newest copy first. There is at least one.
-    /// `caught_up` alone would not do: it is false without a quorum, and often under load.
+    /// Without a quorum none is current, so those that still enforce a policy count.
     pub(super) async fn with_cluster_state(&self) -> Result<Vec<(&BrokerEndpoint, RaftStatus)>> {
-        let answers = self.statuses().await.into_iter().map(|(broker, status)| {
-            let BrokerStatus { state, raft, ready_message, .. } = status?;
-            let has_joined = matches!(state, BrokerState::Serving | BrokerState::Draining);
+        // `caught_up` alone would not do: it is often false under load.
+        let is_current = |it: &BrokerStatus| {
+            it.raft.caught_up || matches!(it.state, BrokerState::Serving | BrokerState::Draining)
+        };
+        let statuses = self.statuses().await;
+        let has_current = statuses.iter().any(|(_, it)| it.as_ref().is_ok_and(is_current));
+        let answers = statuses.into_iter().map(|(broker, status)| {
+            let status = status?;
             ensure!(
-                has_joined || raft.caught_up,
-                "{} has not caught up: {ready_message}",
-                broker.name
+                is_current(&status) || !has_current && !status.policy.enforced_revision.is_empty(),
+                "{} has not caught up: {}",
+                broker.name,
+                status.ready_message
             );
-            Ok((broker, raft))
+            Ok((broker, status.raft))
         });
         let mut current = Responses::from_results(answers)?.received;
         current

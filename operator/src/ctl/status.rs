@@ -187,13 +187,21 @@ pub(super) fn broker_table(evidence: &Evidence, brokers: &[BrokerEvidence]) -> S
         let said = said.cloned().unwrap_or_default();
         let expires = live.and_then(|live| Some(live.certificates.server.as_ref()?.not_after));
         let expires = expires.or(said.certificate_not_after.map(|end| end.0.as_second()));
+        let role = live.map(|live| live.raft.role.as_str()).or(said.role.as_deref());
+        let state = live.map(|live| live.state.as_str()).or(said.state.as_deref());
+        // A broker without a quorum keeps its last Raft role, and reports that it is joining.
+        let (role, state) = match (role, state) {
+            (Some(last @ ("Leader" | "Follower")), Some(state @ ("Joining" | "Serving")))
+                if !evidence.has_quorum() || (last, state) == ("Leader", "Joining") =>
+            {
+                (Some("Voter"), Some("NoQuorum"))
+            }
+            reported => reported,
+        };
         [
             broker.name.clone(),
-            live.map(|live| live.raft.role.as_str())
-                .or(said.role.as_deref())
-                .unwrap_or("Unreachable")
-                .to_owned(),
-            or_dash(live.map(|live| live.state.as_str()).or(said.state.as_deref())),
+            role.unwrap_or("Unreachable").to_owned(),
+            or_dash(state),
             or_dash(live.map(|live| live.connections).or(said.connections.map(i64::unsigned_abs))),
             or_dash(live.map(|live| live.version.clone()).or(said.version)),
             or_dash(

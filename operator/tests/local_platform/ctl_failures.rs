@@ -138,8 +138,12 @@ fn the_last_broker_answers_for_a_cluster_without_quorum_and_operator() {
     test_kit::signal("KILL", brokers[0]);
     env.until("one loss", || said(&env, "status").contains("  2 of 3 voters are reachable"));
     test_kit::signal("KILL", brokers[1]);
-    env.until("no leader", || said(&env, "status -o json").contains("\"caught_up\": false"));
-    assert_says(&env, "status", "it has no quorum: 1 of 3 voters are reachable");
+    env.until("a fenced broker", || said(&env, "status").contains("all clients are disconnected"));
+    let status = said(&env, "status");
+    let problem = "1. mqttcluster/fleet: it has no quorum: 1 of 3 voters are reachable";
+    assert!(status.contains(problem) && !status.contains("\n2. "), "{status}");
+    assert!(status.contains("NoQuorum") && !status.contains("Leader"), "{status}");
+    assert_says(&env, "devices -o json", "\"devices\"");
     assert_says(&env, "can pump-17 publish fleet/pump-17/telemetry/a", "yes\n");
     env.until("a plan", || said(&env, "recover --dry-run").contains("log of fleet-2 ends"));
     assert_says(&env, "backup -f m", "fleet-2 has no quorum, so this backup may lack");

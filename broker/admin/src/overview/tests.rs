@@ -84,14 +84,27 @@ fn problems_are_sorted_with_causes_before_effects_and_harmless_ones_last() {
     status.failing_sources.insert("ldap".to_owned(), "refused".to_owned());
     let titles = [
         "The cluster has no quorum",
-        "Broker b3 is not responding",
-        "Broker b2 is not responding",
         "The disk space limit has been reached",
         "Identity provider ldap is failing",
         "Clients are losing messages",
         "The memory limit is almost reached",
     ];
     assert_eq!(evaluate(&reports, &silent), (Health::Down, titles.map(String::from).into()));
+}
+
+#[test]
+fn a_lost_quorum_is_one_problem_that_names_the_brokers_and_what_happens_to_clients() {
+    for (is_serving, impact) in [(false, "All clients are disconnected"), (true, "unless")] {
+        let mut reports = cluster(3);
+        let silent = [silence(&mut reports, true), silence(&mut reports, true)];
+        (reports[0].hears_leader, reports[0].status.ready) = (false, is_serving);
+        let (_, found) = health_inputs(&reports, &silent, false, NOW).evaluate(Default::default());
+        let parts = [impact, "b2 is not responding: it is silent", "b3 is not responding"];
+        assert!(
+            found.len() == 1 && parts.iter().all(|it| found[0].detail.contains(it)),
+            "{found:?}"
+        );
+    }
 }
 
 #[test]
@@ -141,6 +154,9 @@ fn an_unresponsive_broker_is_one_problem_and_an_older_one_is_not_reported_down()
     {
         let mut reports = cluster(3);
         let silent = [silence(&mut reports, is_down)];
+        let (object, message) = ("mqttcluster/fleet".into(), "BrokerSilent: b3".into());
+        let findings = vec![OperatorFinding { object, message, next_step: None }];
+        reports[0].diagnosis = Some(ReceivedDiagnosis { age_seconds: 0, findings });
         assert_eq!(
             evaluate(&reports, &silent),
             (Health::Degraded, vec![format!("Broker b3 {title}")])

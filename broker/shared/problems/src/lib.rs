@@ -108,15 +108,17 @@ impl HealthInputs<'_> {
         let (lagging, warnings) =
             warnings.into_iter().partition(|it| it.subject == ProblemSubject::Stream);
         let (of_cluster, mut of_objects) = self.operator_findings(&failures);
+        let mut unresponsive = self.unresponsive;
         if !self.has_quorum && !self.is_standalone {
-            // They need the Raft log, so the quorum is their cause.
+            // They need the Raft log, so the quorum is their cause. Its problem names the brokers.
             failures.clear();
             of_objects.clear();
+            unresponsive = &[];
         }
         let faults = [
             self.host_problems(Critical, &[DiskHung, DiskPressure, DataLost]),
             Vec::from_iter(self.quorum_problem()),
-            self.unresponsive.iter().map(|silent| self.unresponsive_problem(silent)).collect(),
+            unresponsive.iter().map(|silent| self.unresponsive_problem(silent)).collect(),
             self.expired_certificates(),
             limit_problems(&self.statuses, Critical),
             self.host_problems(Warning, &[Diverged, Repairing, ClockSkew]),
@@ -185,10 +187,16 @@ impl HealthInputs<'_> {
         let newest = self.statuses().max_by_key(|status| status.raft.membership_log_index);
         let members = newest.iter().flat_map(|status| &status.raft.members);
         let voters: Vec<_> = members.filter(|member| member.voter).collect();
+        let silent = self.unresponsive.iter().map(|silent| {
+            format!(" Broker {} is not responding: {}.", silent.broker, self.cause_of(silent))
+        });
+        let silent = String::from_iter(silent);
         if voters.is_empty() {
             let texts = [
                 "The cluster is not bootstrapped yet",
-                "No reachable broker is a cluster member, so none accepts clients.",
+                &format!(
+                    "No reachable broker is a cluster member, so none accepts clients.{silent}"
+                ),
                 "Wait for the operator. If nothing happens, run `kubectl mqtt why`.",
             ];
             return Some(problem(Critical, ProblemSubject::Cluster, None, texts));
@@ -196,10 +204,15 @@ impl HealthInputs<'_> {
         let answers = |id| self.statuses().any(|it| it.node_id == id && !it.health.abstains);
         let present = voters.iter().filter(|voter| answers(voter.node_id)).count();
         let (all, needed) = (voters.len(), voters.len() / 2 + 1);
-        let detail = format!(
-            "{present} of {all} voters are reachable, and a quorum needs {needed}. Without a \
-             leader, durable sessions, retained messages and the access policy cannot change."
-        );
+        let impact = match self.statuses().any(|status| status.ready) {
+            true => {
+                "Nothing can be stored, and clients are disconnected after five seconds unless \
+                 the partition policy is `serve`."
+            }
+            false => "All clients are disconnected from the reachable brokers.",
+        };
+        let detail =
+            format!("{impact} A quorum needs {needed} of {all} voters, and has {present}.{silent}");
         let next_step = match present < needed {
             true => {
                 "Restart the missing brokers, or repair the network between them. If their data is \
@@ -211,7 +224,14 @@ impl HealthInputs<'_> {
         Some(problem(Critical, ProblemSubject::Cluster, None, texts))
     }
 
-    fn unresponsive_problem(&self, SilentBroker { broker, reason }: &SilentBroker) -> Problem {
+    /// The error of a peer link says more than a request that timed out.
+    fn cause_of<'a>(&'a self, SilentBroker { broker, reason }: &'a SilentBroker) -> &'a str {
+        let mut links = self.statuses().flat_map(|of| &of.peers).filter(|to| to.name == *broker);
+        links.find_map(|link| link.last_error.as_ref()).unwrap_or(reason).trim_end_matches('.')
+    }
+
+    fn unresponsive_problem(&self, silent: &SilentBroker) -> Problem {
+        let broker = &silent.broker;
         let (title, next_step) = match self.has_live_peer_link(broker) {
             true => (
                 format!("Broker {broker} is running but reports no status"),
@@ -222,11 +242,9 @@ impl HealthInputs<'_> {
                 "Check that it is running, and read its log. Then check the network between brokers.",
             ),
         };
-        let mut links = self.statuses().flat_map(|of| &of.peers).filter(|to| to.name == *broker);
-        let why = as_sentence(links.find_map(|link| link.last_error.as_ref()).unwrap_or(reason));
+        let why = as_sentence(self.cause_of(silent));
         let detail = format!("{why} The statistics shown exclude this broker.");
-        let severity = if self.has_quorum { Warning } else { Critical };
-        problem(severity, ProblemSubject::Broker, Some(broker), [&title, &detail, next_step])
+        problem(Warning, ProblemSubject::Broker, Some(broker), [&title, &detail, next_step])
     }
 
     fn readiness_problems(&self) -> Vec<Problem> {
@@ -318,6 +336,9 @@ impl HealthInputs<'_> {
             faults.push(problem(Warning, ProblemSubject::Operator, None, texts));
         }
         for finding in fresh.iter().flat_map(|diagnosis| &diagnosis.findings) {
+            if !self.unresponsive.is_empty() && finding.message.starts_with("BrokerSilent:") {
+                continue;
+            }
             let title = format!("The operator reports a problem with {}", finding.object);
             let next_step = finding.next_step.as_deref().unwrap_or("Run `kubectl mqtt why`.");
             let texts = [&title, &finding.message, next_step];

@@ -88,6 +88,9 @@ fn dead_letters_are_replayed_to_the_corrected_rule_and_events_reach_it() -> Resu
             )?;
             ctl.soon_says("dead-letters list hot", 0, &[payload, "JSON"]).await?;
         }
+        let warning =
+            ["Warning: mqttrule/hot: it has dead letters: 2", "dead-letters list rule/hot"];
+        ctl.soon_says("status", 0, &warning).await?;
         ctl.says("rule list", 0, &["rule/hot", "Running"])?;
         ctl.says("dead-letters list cold", 2, &["rule or bridge \"cold\" not found"])?;
         ctl.says("dead-letters discard hot", 2, &["--all"])?;

@@ -1,7 +1,7 @@
 //! Diagnoses one broker: volume, pod, process, peer links and certificates. Pure.
 
-use broker_admin_api::ProblemSeverity;
 use broker_admin_api::latest::BrokerStatus;
+use broker_admin_api::{IntegrationStatus, ProblemSeverity};
 use broker_problems::{BrokerProblem, HostFault, HostReport, limit_problems};
 use jiff::{SignedDuration, Timestamp};
 
@@ -47,6 +47,22 @@ pub(super) fn reached_limits(evidence: &Evidence) -> impl Iterator<Item = Sympto
         let symptom =
             Symptom::problem(Area::Capacity, &evidence.object_name(), message, &it.next_step);
         if it.severity == ProblemSeverity::Critical { symptom } else { symptom.into_warning() }
+    })
+}
+
+/// The dead-letter queues that are not empty. No condition reports them.
+pub(super) fn dead_letters(evidence: &Evidence) -> impl Iterator<Item = Symptom> {
+    let statuses = evidence.brokers.iter().filter_map(BrokerEvidence::status);
+    let all = IntegrationStatus::merge(statuses.flat_map(|status| &status.integrations));
+    all.into_iter().filter_map(|it| {
+        let letters = it.dead_letters.filter(|letters| letters.messages > 0)?.messages;
+        let object = format!("{}/{}", it.kind.as_str(), it.name);
+        let advice = format!("{} dead-letters list {object}", evidence.command);
+        let message = format!("it has dead letters: {letters}");
+        Some(
+            Symptom::problem(Area::Integration, &format!("mqtt{object}"), message, &advice)
+                .into_warning(),
+        )
     })
 }
 

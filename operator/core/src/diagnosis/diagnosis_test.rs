@@ -53,9 +53,62 @@ fn causes_come_before_their_effects() {
         vec![silent("fleet-0", &json!({}), crashes), silent("fleet-1", &json!({}), unbound)];
     let Diagnosis { health, symptoms } = diagnose(&seen);
     assert_eq!(health, Health::Down);
-    assert_eq!(areas(&symptoms), [Area::Volume, Area::Pod, Area::Quorum, Area::Readiness]);
+    assert_eq!(areas(&symptoms), [Area::Volume, Area::Pod, Area::Quorum]);
     assert_eq!(symptoms[0].message, "its volume is not bound: no such class");
     assert_eq!(symptoms[1].advice, "kubectl mqtt logs fleet-0 --previous");
+}
+
+/// Three brokers without pods, of which the last `dead` do not respond.
+fn with_dead_brokers(conditions: &[Row<'_>], dead: usize) -> Evidence {
+    let cluster = crate::membership::simulated::SimulatedCluster::bootstrapped(3);
+    let brokers = cluster.brokers.iter().enumerate().map(|(at, broker)| {
+        let mut status = cluster.status(broker);
+        status.ready = dead < 2;
+        let name = status.name.clone();
+        let response = Some(if at + dead < 3 { Ok(status) } else { Err("refused".into()) });
+        BrokerEvidence { name, response, pod: None }
+    });
+    Evidence { brokers: brokers.collect(), ..evidence(conditions) }
+}
+
+#[test]
+fn a_dead_broker_is_one_problem() {
+    let conditions = [
+        ("Ready", "False", "BrokersNotServing"),
+        ("QuorumHealthy", "True", "MajorityAnswers"),
+        ("PolicyInSync", "False", "BrokerSilent"),
+    ];
+    let seen = with_dead_brokers(&conditions, 1);
+    let Diagnosis { health, symptoms } = diagnose(&seen);
+    assert_eq!((health, areas(&symptoms)), (Health::Degraded, vec![Area::Broker]));
+}
+
+#[test]
+fn a_lost_quorum_is_one_problem_and_each_broker_still_has_its_own_reason() {
+    let mut seen = with_dead_brokers(&DOWN, 2);
+    let spec = json!({"clusterRef": {"name": "fleet"}});
+    seen.dependents = vec![dependent("MqttAcl", &spec, &[("Ready", "False", "Propagating")])];
+    let Diagnosis { health, symptoms } = diagnose(&seen);
+    assert_eq!((health, areas(&symptoms)), (Health::Down, vec![Area::Quorum]));
+    let [_, one, other] = &seen.brokers[..] else { panic!("three brokers") };
+    let end = format!("from {}, {}; all clients are disconnected", one.name, other.name);
+    assert!(symptoms[0].message.ends_with(&end), "{symptoms:?}");
+    assert_eq!(Why::broker(&seen, one).symptoms[0].message, "refused");
+}
+
+#[test]
+fn a_rule_that_waits_for_a_failed_sink_is_not_listed() {
+    let down = |kind, message: &str| {
+        let conditions = [("Ready", "True", "Running"), ("Connected", "False", "TargetDown")];
+        let mut object = dependent(kind, &json!({}), &conditions);
+        object.conditions[1].message = message.into();
+        object
+    };
+    for (message, listed) in [("fleet-0: sink fleet: refused", 1), ("fleet-0: sink db: slow", 2)] {
+        let dependents = vec![down("MqttSink", "refused"), down("MqttRule", message)];
+        let symptoms = diagnose(&Evidence { dependents, ..evidence(&WELL) }).symptoms;
+        assert_eq!((&*symptoms[0].object, symptoms.len()), ("mqttsink/fleet", listed));
+    }
 }
 
 #[test]
@@ -121,7 +174,7 @@ fn a_user_waits_for_its_cluster_and_never_degrades_it() {
     let user = dependent("MqttUser", &spec, &[("Ready", "False", "NoBrokerServes")]);
     let down = evidence(&DOWN);
     let symptoms = Why::dependent(Some(&down), &user, down.now).symptoms;
-    assert_eq!(areas(&symptoms), [Area::Rights, Area::Quorum, Area::Readiness]);
+    assert_eq!(areas(&symptoms), [Area::Rights, Area::Quorum]);
     let found = diagnose(&Evidence { dependents: vec![user], ..evidence(&WELL) });
     assert_eq!((found.health, areas(&found.symptoms)), (Health::Healthy, vec![Area::Rights]));
 }

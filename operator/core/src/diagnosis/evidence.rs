@@ -142,7 +142,9 @@ impl Evidence {
         (left < all && (left <= all / 2 || said.reason == "AllVotersAnswer")).then_some((left, all))
     }
 
-    pub(super) fn has_quorum(&self) -> bool {
+    /// Whether a quorum is reachable, as far as the status and the brokers tell.
+    #[must_use]
+    pub fn has_quorum(&self) -> bool {
         self.quorum_condition().is_none_or(|said| said.status != "False")
             && self.unreported_voter_loss().is_none_or(|(left, all)| left > all / 2)
     }

@@ -6,6 +6,7 @@ mod conditions;
 mod console_findings;
 #[cfg(test)]
 mod diagnosis_test;
+mod effects;
 mod evidence;
 mod objects;
 mod output;
@@ -138,6 +139,8 @@ pub fn diagnose(evidence: &Evidence) -> Diagnosis {
     let dependents = evidence.dependents.iter().flat_map(|one| one.symptoms(evidence.now));
     symptoms.extend(dependents.map(Symptom::into_warning));
     conditions::keep_restore_symptoms(evidence, &mut symptoms);
+    effects::remove(evidence, &mut symptoms);
+    symptoms.extend(brokers::dead_letters(evidence));
     symptoms.sort_by_key(|symptom| (symptom.severity, symptom.area));
     let health = if !evidence.is_available() || !evidence.has_quorum() {
         Health::Down

@@ -5,7 +5,8 @@ use jiff::Timestamp;
 use operator_api::{Condition, MqttBackupStatus, MqttClusterStatus};
 use serde::Serialize;
 
-use super::{Area, BrokerEvidence, Dependent, Diagnosis, Evidence, Health, Symptom, diagnose};
+use super::{Area, BrokerEvidence, Dependent, Diagnosis, Evidence, Health, Symptom};
+use super::{brokers, conditions, diagnose};
 
 /// The state of one cluster.
 #[derive(Debug, Serialize)]
@@ -88,10 +89,13 @@ impl<'a> Why<'a> {
     #[must_use]
     pub fn broker(evidence: &Evidence, broker: &BrokerEvidence) -> Self {
         let (object, waits) = (broker.object_name(), broker.is_serving() != Some(true));
-        let mut symptoms = diagnose(evidence).symptoms;
-        symptoms.retain(|it| {
-            it.object == object || waits && it.is_problem() && it.area < Area::Readiness
-        });
+        // The cluster's diagnosis may have merged the broker's own symptoms into their cause.
+        let mut symptoms = brokers::symptoms(evidence, broker);
+        symptoms.extend(diagnose(evidence).symptoms.into_iter().filter(|it| {
+            it.object != object && waits && it.is_problem() && it.area < Area::Readiness
+        }));
+        conditions::keep_restore_symptoms(evidence, &mut symptoms);
+        symptoms.sort_by_key(|symptom| (symptom.severity, symptom.area));
         Self::new(object, symptoms, &[])
     }
 
