@@ -11,9 +11,11 @@ git ls-files -z --cached --others --exclude-standard '*.md' docs examples sdk ch
 cp docs/book.toml "$site"
 cd "$site/src"
 
+title() { sed -n '/^# /{s///p;q;}' "$1"; }
 summary=$(
 	printf '# Summary\n\n[Dunlin](README.md)\n[Contents](docs/README.md)\n'
 	sed -n -e 's|](|](docs/|; s|docs/\.\./||; /^- /p' -e 's/^## /# /p' docs/README.md
+	for page in docs/develop/adr/*.md; do echo "- [$(title "$page")]($page)"; done
 	echo '# Examples and other pages'
 )
 while read -r page; do
@@ -21,7 +23,7 @@ while read -r page; do
 	case $page in
 	docs/*/*) echo "add $page to docs/README.md" >&2; exit 1 ;;
 	docs/*) ;; # A redirect for a path in a released message.
-	*) summary+=$'\n'"- [$(sed -n '/^# /{s///p;q;}' "$page")]($page)" ;;
+	*) summary+=$'\n'"- [$(title "$page")]($page)" ;;
 	esac
 done < <(find -- * -name '*.md' | sort)
 echo "$summary" >SUMMARY.md

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::Interface;
+use crate::reference::fields::SAME_FIELDS;
 
 /// Commands, flags and arguments, from the generated page with the output of every `--help`.
 pub(super) fn commands(page: &str) -> Interface {
@@ -19,7 +20,8 @@ pub(super) fn commands(page: &str) -> Interface {
         globals.retain(|(parent, _)| command.starts_with(parent));
         globals.push((format!("{command} "), crate::reference::commands::global_options(help)));
         let inherited = globals.iter().flat_map(|(_, options)| arguments(options));
-        for entry in arguments(help).into_iter().chain(inherited) {
+        let entries = arguments(help).into_iter().chain(inherited);
+        for entry in entries.filter(|entry| !entry.starts_with("-h, --help")) {
             let (syntax, description) = entry.split_once("  ").unwrap_or((&entry, ""));
             let flags =
                 Vec::from_iter(syntax.split([' ', ',', '[']).filter(|it| it.starts_with('-')));
@@ -132,9 +134,20 @@ pub(super) fn metrics(page: &str, code: &str) -> Interface {
 /// The keys of `broker.toml`, from their generated page.
 pub(super) fn keys(page: &str) -> Interface {
     let mut interface = Interface::default();
+    add_keys(page, "", "", &mut interface);
+    interface
+}
+
+/// Adds the keys that begin with `from`, with `to` in its place.
+fn add_keys(page: &str, from: &str, to: &str, interface: &mut Interface) {
     for row in rows(page) {
-        let [key, types, default, ..] = row[..] else { continue };
+        let [key, types, default, meaning, ..] = row[..] else { continue };
         let key = key.replace('`', "").replace("[]", "");
+        let Some(key) = key.strip_prefix(from).map(|rest| format!("{to}{rest}")) else { continue };
+        if let Some((_, same)) = meaning.split_once(SAME_FIELDS) {
+            let same = same.split('`').next().unwrap_or(same).replace("[]", "") + ".";
+            add_keys(page, &same, &format!("{key}."), interface);
+        }
         let (table, name) = key.rsplit_once('.').unwrap_or(("the top level", &key));
         interface.item(&key).provides.extend(types.split(", ").map(Into::into));
         match default {
@@ -143,7 +156,6 @@ pub(super) fn keys(page: &str) -> Interface {
             _ => interface.item(&key).provides.insert(format!("the default {default}")),
         };
     }
-    interface
 }
 
 /// The targets that `make help` lists.
@@ -246,6 +258,16 @@ mod tests {
             "`NoLeader` waits\n\"NoLeader\"",
             &edits,
         );
+    }
+
+    #[test]
+    fn a_table_has_the_keys_of_the_one_that_it_refers_to() {
+        let page = "| `a` | object |  | A. |\n| `a.x` | string |  | X. |\n\
+            | `b` | object |  | B. |\n| `b.x` | string |  | X. |";
+        let own = "B. |\n| `b.x` | string |  | X. |";
+        let edits =
+            [[own, "Same fields as `a`. |", ""], [own, "Same fields as `c`. |", "b.x was removed"]];
+        check(keys, page, &edits);
     }
 
     #[test]

@@ -32,6 +32,7 @@ fn add(dir: &Path, words: &[&str], parent: &str, text: &mut String) -> Result<()
         "" => help.clone(),
         _ => help.replace(global_options(&help), ""),
     };
+    let own = without_repetition(&own);
     let mut lines: Vec<_> = own.lines().map(str::trim_end).collect();
     lines.dedup_by(|one, other| one.is_empty() && other.is_empty());
     let depth = if words.len() == 1 { "##" } else { "###" };
@@ -44,6 +45,14 @@ fn add(dir: &Path, words: &[&str], parent: &str, text: &mut String) -> Result<()
         }
     }
     Ok(())
+}
+
+/// A help text without `--help`, and without the list of commands, whose sections follow.
+fn without_repetition(help: &str) -> String {
+    let paragraphs = help.split_inclusive("\n\n").filter(|it| !it.starts_with("Commands:"));
+    let lines = paragraphs.flat_map(|it| it.split_inclusive('\n'));
+    let lines = lines.filter(|it| !it.contains("-h, --help") && !it.contains("  Print help"));
+    (String::from_iter(lines) + "\n").replace("Options:\n\n", "")
 }
 
 /// The section "Global options" of a help text, or "".

@@ -4,22 +4,61 @@ use std::collections::BTreeMap;
 
 use serde_json::Value;
 
+/// Precedes the path of the object whose rows also apply to this one.
+pub(crate) const SAME_FIELDS: &str = "Same fields as `";
+/// Shorter rows take no more space than a reference to them.
+const SHARED_BYTES_MIN: usize = 70;
+
+/// The other cells of each row, by its path.
+type Rows = BTreeMap<String, String>;
+/// The page and path at which an object's rows are listed.
+pub(super) type Listed = BTreeMap<Rows, (String, String)>;
+
 /// The schema's own description, and its table.
-pub(super) fn section(schema: &Value) -> String {
-    format!("{}\n\n{}", description(schema), table(schema))
+pub(super) fn section(schema: &Value, page: &str, listed: &mut Listed) -> String {
+    format!("{}\n\n{}", description(schema), table(schema, page, listed))
 }
 
 /// One row for each field, at any depth. `[]` stands for a list's items, `*` for a map's keys.
-pub(super) fn table(schema: &Value) -> String {
-    let mut rows = BTreeMap::new();
+pub(super) fn table(schema: &Value, page: &str, listed: &mut Listed) -> String {
+    let mut rows = Rows::new();
     add_fields(schema, "", &mut rows);
-    format!(
-        "| field | type | default | meaning |\n|---|---|---|---|\n{}",
-        String::from_iter(rows.into_values())
-    )
+    refer_to_listed(&mut rows, page, listed);
+    let rows = rows.iter().map(|(path, cells)| format!("| `{path}` | {cells} |\n"));
+    format!("| field | type | default | meaning |\n|---|---|---|---|\n{}", String::from_iter(rows))
 }
 
-fn add_fields(schema: &Value, path: &str, rows: &mut BTreeMap<String, String>) {
+/// Replaces the rows of each repeated object with a reference to its least nested occurrence.
+fn refer_to_listed(rows: &mut Rows, page: &str, listed: &mut Listed) {
+    let all = rows.clone();
+    let mut paths = Vec::from_iter(all.keys());
+    paths.sort_by_key(|path| path.matches('.').count());
+    for path in paths {
+        let fields = Rows::from_iter(all.iter().filter_map(|(other, cells)| {
+            let rest = other.strip_prefix(path).filter(|rest| rest.starts_with(['.', '[']))?;
+            Some((rest.to_owned(), cells.clone()))
+        }));
+        let is_long = fields.values().map(String::len).sum::<usize>() >= SHARED_BYTES_MIN;
+        let Some(cells) = rows.get_mut(path).filter(|_| is_long) else { continue };
+        let Some((first_page, first)) = listed.get(&fields) else {
+            listed.insert(fields, (page.to_owned(), path.clone()));
+            continue;
+        };
+        *cells += &format!(" {SAME_FIELDS}{first}`");
+        if first_page != page {
+            *cells += &format!(" in [{first_page}]({}.md)", first_page.to_lowercase());
+        }
+        // So few names save the reader from looking them up.
+        let names = Vec::from_iter(fields.keys().map(|it| it.trim_start_matches(['.', '[', ']'])));
+        *cells +=
+            &if names.len() > 2 { ".".into() } else { format!(": `{}`.", names.join("`, `")) };
+        for rest in fields.keys() {
+            rows.remove(&format!("{path}{rest}"));
+        }
+    }
+}
+
+fn add_fields(schema: &Value, path: &str, rows: &mut Rows) {
     for form in forms(schema) {
         for (name, field) in form["properties"].as_object().into_iter().flatten() {
             let path = format!("{path}.{name}").trim_start_matches('.').to_owned();
@@ -30,8 +69,7 @@ fn add_fields(schema: &Value, path: &str, rows: &mut BTreeMap<String, String>) {
                 value => code(value),
             };
             let (kind, meaning) = (kind(field), meaning(field));
-            let row = format!("| `{path}` | {kind} | {default} | {meaning} |\n");
-            rows.entry(path.clone()).or_insert(row);
+            rows.entry(path.clone()).or_insert(format!("{kind} | {default} | {meaning}"));
             add_fields(field, &path, rows);
         }
         for (key, mark) in [("items", "[]"), ("additionalProperties", ".*")] {
@@ -101,7 +139,7 @@ mod tests {
         let schema = serde_json::json!({"required": ["list"], "properties": {"list": {
             "type": "array", "description": "One | <b>\n`<c>`.",
             "items": {"type": ["object", "null"], "properties": {"mode": mode}}}}});
-        let table = super::table(&schema);
+        let table = super::table(&schema, "Page", &mut super::Listed::new());
         assert_eq!(
             Vec::from_iter(table.lines().skip(2)),
             [
@@ -109,5 +147,20 @@ mod tests {
                 "| `list[].mode` | `a` | `a` | <br>`a`: A. |"
             ]
         );
+    }
+
+    #[test]
+    fn a_repeated_object_refers_to_its_least_nested_occurrence() {
+        let field = serde_json::json!({"description": "A description that is worth sharing."});
+        let object = serde_json::json!({"properties": {"x": field, "y": field}});
+        let nested = serde_json::json!({"properties": {"b": object}});
+        let both = serde_json::json!({"properties": {"a": nested, "c": object}});
+        let mut listed = super::Listed::new();
+        let first = super::table(&both, "One", &mut listed);
+        assert!(
+            first.contains("Same fields as `c`: `x`, `y`. |\n| `c` |") && first.contains("`c.x`")
+        );
+        let second = super::table(&nested, "Two", &mut listed);
+        assert!(second.ends_with("Same fields as `c` in [One](one.md): `x`, `y`. |\n"), "{second}");
     }
 }

@@ -1,8 +1,9 @@
 //! Writes the generated pages of the manual: resources, `broker.toml`, commands and the admin API. IO.
 
 pub(crate) mod commands;
-mod fields;
+pub(crate) mod fields;
 
+use std::collections::BTreeMap;
 use std::path::Path;
 
 use anyhow::Context as _;
@@ -15,13 +16,19 @@ const NOTICE: &str =
 
 /// Writes the pages, or checks that they are current. The binaries must be in this one's directory.
 pub(crate) fn run(root: &Path, check: bool) -> anyhow::Result<()> {
-    let mut pages = Vec::new();
+    let (mut pages, mut listed) = (Vec::new(), fields::Listed::new());
+    let mut first_kinds = BTreeMap::new();
     for crd in operator_api::crds() {
         let (kind, version) = (&crd.spec.names.kind, &crd.spec.versions[0]);
         let schema = &serde_json::to_value(&version.schema)?["openAPIV3Schema"]["properties"];
         let mut text = format!("`apiVersion: {}/{}`\n", crd.spec.group, version.name);
         for part in ["spec", "status"] {
-            text += &format!("\n## {part}\n\n{}", fields::section(&schema[part]));
+            let first = first_kinds.entry(schema[part].to_string()).or_insert(kind.clone());
+            let section = match first == kind {
+                true => fields::section(&schema[part], kind, &mut listed),
+                false => format!("As in [{first}]({}.md#{part}).\n", first.to_lowercase()),
+            };
+            text += &format!("\n## {part}\n\n{section}");
         }
         pages.push((format!("resources/{}.md", kind.to_lowercase()), kind.clone(), text));
     }
@@ -29,7 +36,7 @@ pub(crate) fn run(root: &Path, check: bool) -> anyhow::Result<()> {
     let schema = settings.into_generator().into_root_schema_for::<broker_config::RawConfig>();
     let keys = format!(
         "[Configuration](configuration.md) explains how the keys work together.\n\n{}",
-        fields::table(schema.as_value())
+        fields::table(schema.as_value(), "", &mut fields::Listed::new())
     );
     pages.push(("broker-toml.md".into(), "Keys of broker.toml".into(), keys));
     let own = std::env::current_exe()?;
