@@ -77,7 +77,7 @@ test("deletes a subscription and an offline session", async ({ page }) => {
   await expect(row(filters, "keep/#")).toBeVisible();
   await button(page, "Delete session").click();
   await submitDialog(page, "Delete");
-  await expect(page.getByText("No broker has a session")).toBeVisible();
+  await expect(card(page, "Device").getByText("None is stored")).toBeVisible();
 });
 
 test("a client's page warns of a dormant subscription until it is allowed again", async ({ page }) => {
@@ -92,7 +92,7 @@ test("a client's page warns of a dormant subscription until it is allowed again"
   await client.subscribeAsync("commands/#");
   await setAllowed(false);
   await cluster().open(page, "/client?id=valve-1", "viewer");
-  const notice = page.getByText("Its subscription to commands/# is dormant");
+  const notice = card(page, "Diagnosis").filter({ hasText: /is dormant.*Topic\s*commands\/#/s });
   await expect(notice).toBeVisible();
   await expectUsable(page, "client-dormant");
   await setAllowed(true);
@@ -252,19 +252,36 @@ test("an extension reports its calls and appears in routes, and its log requires
 
 test("shows a quiet topic's last value, and deletes retained messages after counting them", async ({ page }) => {
   const client = await cluster().connect("old-site");
-  for (const topic of ["gone/a", "gone/b", "stays/gone"]) await cluster().retain(client, topic, Buffer.from("1234567"));
+  for (const topic of ["gone/a", "gone/b", "goner/c"]) await cluster().retain(client, topic, Buffer.from("1234567"));
   await cluster().open(page, "/topics?search=gone/a", "operator");
-  await card(page, "Stored values").getByRole("link", { name: "gone/a" }).click();
+  const match = row(card(page, "Retained messages"), /gone\/a\s*1234567/);
+  await expect(match).toBeVisible();
+  await expect(page.getByText("Live, ")).toBeVisible();
+  await expect(page.getByText("No topic matches")).toBeHidden();
+  await expectUsable(page, "topic-search");
+  await match.getByRole("link").click();
   await expect(card(page, "Topic")).toContainText(/Retained message.*1234567/s);
   await expectUsable(page, "last-value");
-  await page.goto(`${cluster().url()}#/topics/retained?search=gone/%23`);
+  await page.goto(`${cluster().url()}#/topics/retained?search=gone`);
   await button(page, "Delete all matches").click();
-  await expect(button(page, "Delete 2 retained messages")).toBeVisible();
+  await button(page, "Any topic with this text").click();
+  await expect(page.getByRole("dialog")).toContainText(/contain gone:.*goner\/c.*Delete 3 retained/s);
+  await button(page, "This topic and below").click();
+  await expect(page.getByRole("dialog")).toContainText(/filter gone\/#:.*gone\/b.*Delete 2 retained/s);
   await expectUsable(page, "bulk-deletion");
   await submitDialog(page, "Delete 2 retained messages");
-  await page.getByRole("searchbox").fill("gone");
-  await expect(row(page, "stays/gone")).toBeVisible();
-  await expect(page.getByRole("row")).toHaveCount(2);
+  await expect(page.getByRole("row")).toHaveText([/Topic/, /goner\/c/]);
+});
+
+test("names the search and the sessions before it deletes offline sessions", async ({ page }) => {
+  for (const id of ["retired-1", "resting-1"]) await (await cluster().connect(id, DURABLE)).endAsync();
+  await cluster().open(page, "/clients?state=away&search=retired", "operator");
+  await expect(row(page, "retired-1")).toBeVisible();
+  await button(page, "Delete all matches").click();
+  await expect(page.getByRole("dialog")).toContainText(/contains retired:\s*retired-1/);
+  await submitDialog(page, "Delete 1 offline session");
+  await page.getByRole("searchbox").fill("ting-1");
+  await expect(row(page, "resting-1")).toBeVisible();
 });
 
 test("charts booleans and numeric strings, with exact values", async ({ page }) => {

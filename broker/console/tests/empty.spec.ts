@@ -15,7 +15,7 @@ const SCREENS = {
   "/clients/timeline": "No events",
   "/clients/flapping": "No flapping clients",
   "/clients/bans": "No banned clients",
-  "/client?id=nobody": "No broker has a session with this client ID",
+  "/client?id=nobody": "no such client ID or username",
   "/topics": "No live traffic",
   "/topics/messages": "Enter a topic filter to see messages",
   "/topics/retained": "No retained messages",

@@ -26,7 +26,7 @@ const SCREENS: Record<string, string | RegExp> = {
   "/client?id=control-room": /Certificate.*CN=control-room/s,
   "/client?id=cold-chain-archive": /Offline.*the oldest of/s,
   "/client?id=charger-leeds-09": /Refused.*password/s,
-  "/client?id=meter-lyon-07": /It was not authorised to publish.*Last seen/s,
+  "/client?id=meter-lyon-07": /not authorised to publish.*Next step.*Last seen/s,
   "/clients/devices?only=refused": /meter-lyon-07.*Publish denied/,
   "/clients/timeline?only=refused": /charger-leeds-09\s*Refused/,
   "/clients/flapping": "pump-gdansk-04",
@@ -37,7 +37,7 @@ const SCREENS: Record<string, string | RegExp> = {
   "/topics/subscriptions?topic=alerts/x": /cold-chain-archive\s*alerts\/#/,
   "/topics/groups": /3 of 3.*ingest-2/s,
   "/streams": /cold-chain\s*Storing.*of 256 MiB/,
-  "/stream?name=cold-chain": /inspection\s*0\s*[1-9]/,
+  "/stream?name=cold-chain&tab=groups": /inspection\s*0\s*[1-9]/,
   "/trace?client=meter-lyon-07": /PUBLISH.*refused/,
   [`/explain?user=fridge-lyon-05&topic=${FRIDGE}&payload={"temperature_c":9}`]:
     /may publish.*stream cold-chain.*too-warm.*cold-chain-archive\s*queued/s,
@@ -169,12 +169,13 @@ test("filters a stream by topic and time, and restores the chart from the URL", 
   await page.getByLabel("Topic filter").fill(FRIDGE);
   await repeatUntil(() => button(page, "Show").click(), row(messages, FRIDGE));
   await expect(messages.getByRole("row").filter({ hasNotText: FRIDGE })).toHaveCount(1);
+  await page.getByRole("link", { name: "Chart" }).click();
   await button(page, "temperature_c").click();
   await expect(button(page, "temperature_c")).toBeFocused();
   await page.reload();
   await expect(page.getByRole("figure", { name: "payload.temperature_c" })).toContainText(/\d/);
-  await card(page, "Chart").evaluate((chart) => chart.scrollIntoView());
   await expectUsable(page, "fleet-stream-chart");
+  await page.getByRole("link", { name: "Messages", exact: true }).click();
   await messages.getByRole("link", { name: FRIDGE }).first().click();
   await expect(page.getByLabel("Payload", { exact: true })).toContainText(/"temperature_c": \d/);
   await page.keyboard.press("Escape");
@@ -185,6 +186,20 @@ test("filters a stream by topic and time, and restores the chart from the URL", 
   await page.getByLabel("From", { exact: true }).fill("yesterday");
   await page.keyboard.press("Enter");
   await expect(messages.getByRole("alert")).toContainText("first");
+});
+
+test("a stream's first message is on the first screen", async ({ page }) => {
+  for (const size of [
+    { width: 1440, height: 900 },
+    { width: 390, height: 844 },
+  ]) {
+    await page.setViewportSize(size);
+    await cluster().open(page, "/stream?name=cold-chain&follow=on", "operator");
+    await expect(row(card(page, "Messages"), "telemetry")).toBeInViewport({ ratio: 0.5 });
+  }
+  await expectUsable(page, "fleet-stream");
+  await button(page, "Time and topic").click();
+  await expect(page.getByLabel("Topic filter")).toBeVisible();
 });
 
 test("follows a stream, and searches its payloads", async ({ page }) => {
@@ -220,9 +235,12 @@ test("each CA is listed once", async ({ page }) => {
 test("a viewer sees a stream without payloads, and only an operator rewinds its group", async ({ page }) => {
   await cluster().open(page, "/stream?name=cold-chain", "viewer");
   await repeatUntil(() => button(page, "Show").click(), row(card(page, "Messages"), "telemetry"));
+  await expect(page.getByRole("main")).not.toContainText("temperature_c");
+  await page.getByRole("link", { name: "Chart" }).click();
   await expect(card(page, "Chart")).toContainText("requires the operator role");
-  await expect(page.getByRole("main")).not.toContainText(/temperature_c|Rewind/);
-  await cluster().open(page, "/stream?name=cold-chain", "operator");
+  await page.getByRole("link", { name: "Consumer groups" }).click();
+  await expect(row(page, "inspection")).not.toContainText("Rewind");
+  await cluster().open(page, "/stream?name=cold-chain&tab=groups", "operator");
   await button(row(page, "inspection"), "Rewind").click();
   await submitDialog(page, "Rewind", { "Resume from": "first" });
   await expect(page.getByText(/The group has [1-9][\d,]* messages? to read/)).toBeVisible();

@@ -10,12 +10,11 @@ import { Icon } from "../ui/Icon";
 import { Heading } from "../ui/Layout";
 import { Empty, NeedsRole, Notice } from "../ui/States";
 import { Status } from "../ui/Text";
+import { Outage, verdictOf } from "./Outage";
 import { href, useRoute } from "./router";
 import { SECTIONS, type Section, type View } from "./screens";
 import { Caller, Cluster, useHasRole } from "./session";
 import { toggleTheme, useTheme } from "./theme";
-
-const HEALTH_TONES = { Well: "good", Degraded: "warn", Down: "bad" } as const;
 
 export function Shell() {
   const { path, params } = useRoute();
@@ -25,7 +24,10 @@ export function Shell() {
   // Remount a detail page when its resource changes, so that an open dialog cannot act on the wrong resource.
   const key = view?.tab || path === "/" ? path : `${path}?${view?.namedBy ? params.get(view.namedBy) : params}`;
   const main = useRef<HTMLElement>(null);
-  const title = [section?.title, cluster.data?.cluster, "Dunlin"].filter(Boolean).join(" · ");
+  const verdict = verdictOf(cluster);
+  const title = [verdict?.tone !== "good" && verdict?.word, section?.title, cluster.data?.cluster, "Dunlin"]
+    .filter(Boolean)
+    .join(" · ");
   useEffect(() => {
     document.title = title;
   }, [title]);
@@ -54,10 +56,13 @@ export function Shell() {
           </nav>
           <UserMenu />
         </header>
-        <main ref={main} tabIndex={-1}>
-          {section && view ? <Content key={key} section={section} view={view} /> : <NotFound />}
-          <Toasts />
-        </main>
+        <div class="page">
+          <Outage />
+          <main ref={main} tabIndex={-1}>
+            {section && view ? <Content key={key} section={section} view={view} /> : <NotFound />}
+            <Toasts />
+          </main>
+        </div>
       </div>
     </Cluster.Provider>
   );
@@ -73,16 +78,13 @@ function focusSearch(event: KeyboardEvent): void {
 }
 
 function Brand() {
-  const { data, error } = useContext(Cluster);
+  const cluster = useContext(Cluster);
+  const verdict = verdictOf(cluster);
   return (
     <a class="brand" href={href("/")}>
       <img src={logo} alt="Dunlin" width={32} height={32} />
-      <strong>{data?.cluster ?? "Dunlin"}</strong>
-      {error ? (
-        <Status tone="bad">Unreachable</Status>
-      ) : (
-        data && <Status tone={HEALTH_TONES[data.health]}>{data.health === "Well" ? "Healthy" : data.health}</Status>
-      )}
+      <strong>{cluster.data?.cluster ?? "Dunlin"}</strong>
+      {verdict && <Status tone={verdict.tone}>{verdict.word}</Status>}
     </a>
   );
 }
@@ -132,7 +134,15 @@ function Content({ section, view }: { section: Section; view: View }) {
   const tabs = section.views.filter(({ tab }) => tab);
   return (
     <>
-      {view.tab && <Heading title={section.title} />}
+      {view.tab && (
+        <Heading title={section.title}>
+          {section.action && (
+            <a class="button primary" href={href(section.action.path)}>
+              {section.action.label}
+            </a>
+          )}
+        </Heading>
+      )}
       {view.tab && tabs.length > 1 && (
         <nav class="tabs" aria-label={section.title}>
           {tabs.map(({ path, tab }) => (

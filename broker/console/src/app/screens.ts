@@ -49,6 +49,8 @@ export interface Section {
   icon: IconName;
   /** The minimum role required to see the section. */
   role?: Role;
+  /** The main task, as a button beside the heading. */
+  action?: { label: string; path: string };
   views: [View, ...View[]];
 }
 
@@ -64,6 +66,7 @@ export const SECTIONS: Section[] = [
   {
     title: "Clients",
     icon: "chip",
+    action: { label: "Connect a device", path: "/clients/connect" },
     views: [
       { path: "/clients", tab: "Sessions", screen: Clients },
       { path: "/clients/devices", tab: "Devices", screen: Devices },
@@ -71,7 +74,7 @@ export const SECTIONS: Section[] = [
       { path: "/clients/timeline", tab: "Timeline", screen: Events },
       { path: "/clients/flapping", tab: "Flapping", screen: Flapping },
       { path: "/clients/bans", tab: "Bans", screen: Bans },
-      { path: "/clients/connect", tab: "Connect a device", screen: Connect },
+      { path: "/clients/connect", screen: Connect },
       { path: "/client", screen: Client },
     ],
   },

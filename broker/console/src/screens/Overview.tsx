@@ -182,6 +182,11 @@ function Brokers({ cluster }: { cluster: ClusterOverview }) {
     ...cluster.silent.map(({ broker }) => ({ name: broker })),
   ].toSorted((one, other) => one.name.localeCompare(other.name, "en", { numeric: true }));
   const rate = (value?: number) => (value === undefined ? "–" : `${short(value)}/s`);
+  // A broker without a quorum keeps its last Raft role, and reports that it is joining.
+  const lacksQuorum = ({ role, state }: (typeof rows)[number]) =>
+    !cluster.standalone &&
+    (role === "Leader" || role === "Follower") &&
+    (cluster.has_quorum ? role === "Leader" && state === "Joining" : state !== "Draining");
   const { feature_level, diagnosis } = cluster;
   const note = `Feature level ${feature_level}${diagnosis ? ` · last operator report ${duration(diagnosis.age_seconds)} ago` : ""}`;
   return (
@@ -195,15 +200,22 @@ function Brokers({ cluster }: { cluster: ClusterOverview }) {
           { title: "Name", cell: ({ name }) => <a href={href("/", { broker: name })}>{name}</a> },
           {
             title: "State",
-            cell: ({ state, ready, ready_message }) => (
-              <span title={ready_message}>
-                <Status tone={ready ? "good" : state ? "warn" : "bad"}>
-                  {state === "Serving" && !ready ? "Not ready" : (state ?? "Unreachable")}
-                </Status>
-              </span>
-            ),
+            cell: (row) =>
+              lacksQuorum(row) ? (
+                <Status tone="bad">No quorum</Status>
+              ) : (
+                <span title={row.ready_message}>
+                  <Status tone={row.ready ? "good" : row.state ? "warn" : "bad"}>
+                    {row.state === "Serving" && !row.ready ? "Not ready" : (row.state ?? "Unreachable")}
+                  </Status>
+                </span>
+              ),
           },
-          { title: "Role", cell: ({ role }) => (role === "Leader" ? <Tag tone="info">Leader</Tag> : (role ?? "–")) },
+          {
+            title: "Role",
+            cell: (row) =>
+              lacksQuorum(row) ? "Voter" : row.role === "Leader" ? <Tag tone="info">Leader</Tag> : (row.role ?? "–"),
+          },
           {
             title: "Connections",
             kind: "number",

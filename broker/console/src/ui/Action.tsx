@@ -76,11 +76,12 @@ interface ButtonProps {
   /** The minimum role required to see the button. */
   minRole?: Role;
   danger?: boolean;
+  primary?: boolean;
 }
 
-function Button({ label, icon, minRole = "viewer", danger, onClick }: ButtonProps & { onClick: () => void }) {
+function Button({ label, icon, minRole = "viewer", danger, primary, onClick }: ButtonProps & { onClick: () => void }) {
   if (!useHasRole(minRole)) return null;
-  const classes = [icon && "icon", danger && "danger"].filter(Boolean).join(" ");
+  const classes = [icon && "icon", danger && "danger", primary && "primary"].filter(Boolean).join(" ");
   return (
     <button type="button" class={classes} aria-label={icon && label} title={icon && label} onClick={onClick}>
       {icon ? <Icon name={icon} /> : label}
@@ -149,10 +150,10 @@ export function FormAction<T>({ submit, run, done, children, ...button }: FormAc
   );
 }
 
-export function Copy({ label, text }: { label: string; text: string }) {
+export function Copy({ text, ...button }: ButtonProps & { text: string }) {
   // The clipboard API is unavailable over plain HTTP.
   const copy = async () => navigator.clipboard.writeText(text);
   const done = () => showToast("Copied.");
   const refused = () => showToast("Cannot access the clipboard. Select the text and copy it manually.", "warn");
-  return <Button label={label} onClick={() => copy().then(done, refused)} />;
+  return <Button {...button} onClick={() => copy().then(done, refused)} />;
 }

@@ -97,6 +97,7 @@ interface FieldProps {
   required?: boolean;
   readOnly?: boolean;
   minLength?: number;
+  onInput?: (event: { currentTarget: { value: string } }) => void;
   /** Renders a text area with this many rows. */
   rows?: number;
 }

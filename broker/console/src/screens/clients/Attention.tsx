@@ -1,12 +1,12 @@
 // Devices that need attention. They are listed beside the cluster's health, which they do not affect.
 
-import { get, post } from "../../api/client";
+import { get, post, type Schemas } from "../../api/client";
 import { useQuery } from "../../api/query";
 import { href } from "../../app/router";
 import { Card } from "../../ui/Layout";
 import { Table } from "../../ui/Table";
 import { ClientLink, Name, Sentence, Time } from "../../ui/Text";
-import { REFUSALS } from "./Devices";
+import { REFUSALS, refusalText } from "./Devices";
 
 const ROWS_MAX = 5;
 /** Rejected connections are listed for this long. */
@@ -17,6 +17,14 @@ interface Row {
   address?: string | null;
   at_ms: number;
   reason: string;
+  kind?: Schemas["ClientEventKind"];
+}
+
+/** A rejected connection is obsolete once the device has connected. */
+async function isObsolete({ kind, client_id }: Row): Promise<boolean> {
+  if (kind !== "refused" || !client_id) return false;
+  const { device, refusal } = await post("/v1/devices/describe", { client_id });
+  return device?.client_id === client_id && !refusal;
 }
 
 /** Devices that were never accepted are only in the timeline. */
@@ -37,19 +45,14 @@ async function load() {
       .map((it) => ({ ...it, reason: `${REFUSALS.connect}: ${it.reason}` })),
     ...registry.devices.flatMap(({ client_id, refusal }) =>
       refusal && refusal.kind !== "no_subscribers"
-        ? [
-            {
-              client_id,
-              at_ms: refusal.at_ms,
-              reason: [REFUSALS[refusal.kind], refusal.topic].filter(Boolean).join(": "),
-            },
-          ]
+        ? [{ client_id, at_ms: refusal.at_ms, reason: refusalText(refusal) }]
         : [],
     ),
   ].toSorted((one, other) => one.at_ms - other.at_ms);
   const latest = new Map(rows.map((row) => [row.client_id ?? row.address?.replace(/:\d+$/, ""), row]));
   const all = [...latest.values()].toSorted((one, other) => other.at_ms - one.at_ms);
-  return { rows: all, isPartial: registry.more > 0 || timeline.more };
+  const obsolete = await Promise.all(all.slice(0, 2 * ROWS_MAX).map(isObsolete));
+  return { rows: all.filter((_, at) => !obsolete[at]), isPartial: registry.more > 0 || timeline.more };
 }
 
 export function Attention() {

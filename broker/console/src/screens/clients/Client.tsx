@@ -7,18 +7,20 @@ import { bytes, count, duration, plural, words } from "../../text/format";
 import { FormAction } from "../../ui/Action";
 import { Checkbox } from "../../ui/Form";
 import { Card, DescriptionList, Heading, Stats } from "../../ui/Layout";
-import { Empty, Loaded, Notice } from "../../ui/States";
+import { Empty, Loaded } from "../../ui/States";
 import { Table } from "../../ui/Table";
-import { Count, Name, RecordLink, Time } from "../../ui/Text";
+import { ClientLink, Count, Name, RecordLink, Time } from "../../ui/Text";
 import { EffectivePermissions } from "../access-control/EffectivePermissions";
 import { Expiry, Revoke } from "../Certificates";
 import { Unsubscribe } from "../topics/Subscriptions";
 import { Ban } from "./Bans";
 import { delayOf, Presence } from "./Clients";
-import { Diagnosis } from "./Devices";
+import { DeviceDetails, DeviceState, UserDevices } from "./Devices";
+import { Diagnosis, useDiagnosis } from "./Diagnosis";
 import { Timeline } from "./Events";
 
 type Detail = Schemas["ClientDetail"];
+type Device = Schemas["Device"];
 
 const NEVER = 0xffff_ffff;
 
@@ -26,12 +28,22 @@ export function Client() {
   const id = useParam("id");
   const found = useQuery(() => post("/v1/all/clients/describe", { client_id: id }), id, 3000);
   const client = found.data?.client;
+  const diagnosis = useDiagnosis(id).data;
+  // If the name is a username, the diagnosis is about one of that user's devices.
+  const ofUser = diagnosis?.user_devices ?? [];
+  const device = (ofUser.length === 0 && diagnosis?.device) || undefined;
   return (
     <>
       <Heading
         title={<Name text={id} />}
         above={["/clients", "Clients"]}
-        badges={client && <Presence connected={client.connected} />}
+        badges={
+          device && !client?.connected ? (
+            <DeviceState device={device} />
+          ) : (
+            client && <Presence connected={client.connected} />
+          )
+        }
       >
         <a class="button" href={href("/trace", { client: id })}>
           Trace
@@ -40,20 +52,30 @@ export function Client() {
         <Ban value={id} />
         {client && <Delete client={client} />}
       </Heading>
-      <Diagnosis clientId={id} />
+      {ofUser.length > 0 && (
+        <p>
+          No client has this ID, but a user has this name. The diagnosis is for{" "}
+          <ClientLink id={diagnosis?.device?.client_id} />.
+        </p>
+      )}
+      {diagnosis && (diagnosis.device || diagnosis.verdict === "problem" || !client) && <Diagnosis found={diagnosis} />}
       <Loaded query={found}>
-        {({ client }) =>
-          client ? (
-            <Session client={client} />
-          ) : (
-            <>
-              <Notice tone="info">
-                No broker has a session with this client ID. Check the timeline for connection attempts.
-              </Notice>
-              <Timeline clientId={id} />
-            </>
-          )
-        }
+        {({ client }) => {
+          if (client) return <Session client={client} device={device} />;
+          if (ofUser.length > 0) return <UserDevices devices={ofUser} />;
+          if (!device) return <Timeline clientId={id} />;
+          return (
+            <div class="split">
+              <div class="stack">
+                <Timeline clientId={id} device={device} />
+                <EffectivePermissions username={device.username} clientId={id} />
+              </div>
+              <div class="beside">
+                <DeviceDetails device={device} hasSession={false} />
+              </div>
+            </div>
+          );
+        }}
       </Loaded>
     </>
   );
@@ -94,7 +116,7 @@ function Delete({ client: { client_id, queued_messages } }: { client: Detail }) 
   );
 }
 
-function Session({ client }: { client: Detail }) {
+function Session({ client, device }: { client: Detail; device?: Device }) {
   const counters = client.connection?.counters;
   const stats = {
     ...(counters && {
@@ -113,12 +135,13 @@ function Session({ client }: { client: Detail }) {
       <Stats stats={stats} />
       <div class="split">
         <div class="stack">
-          <Timeline clientId={client.client_id} />
+          <Timeline clientId={client.client_id} device={device} />
           <ClientSubscriptions client={client} />
           <Queue client={client} />
           <EffectivePermissions username={client.username} clientId={client.client_id} />
         </div>
         <div class="stack">
+          {device && <DeviceDetails device={device} hasSession />}
           <SessionDetails client={client} />
           {certificate && (
             <Card title="Certificate" tools={<Revoke certificate={certificate} />}>

@@ -4,7 +4,7 @@ import { post, type Schemas } from "../../api/client";
 import { usePages } from "../../api/query";
 import { href, setParams, useChoice, useParam } from "../../app/router";
 import { duration, plural } from "../../text/format";
-import { BulkDelete } from "../../ui/BulkDelete";
+import { BulkDelete, type Scope } from "../../ui/BulkDelete";
 import { Export } from "../../ui/Export";
 import { Choice, Search } from "../../ui/Form";
 import { Card } from "../../ui/Layout";
@@ -20,6 +20,26 @@ export function Presence({ connected }: { connected: boolean }) {
 
 export function delayOf({ waiting_since }: Pick<Summary, "waiting_since">): string {
   return waiting_since == null ? "–" : duration(Math.max(0, Date.now() / 1000 - waiting_since));
+}
+
+function deletionScope(search: string | null): Scope {
+  return {
+    label: "Offline sessions",
+    text: search ? (
+      <>
+        Offline sessions whose client ID, username or address contains{" "}
+        <code>
+          <Name text={search} />
+        </code>
+        :
+      </>
+    ) : (
+      "There is no search, so every offline session matches:"
+    ),
+    request: (confirmed) => post("/v1/clients/delete-offline", { search, confirmed }),
+    list: async (limit) =>
+      (await post("/v1/all/clients/list", { search, connected: false, limit })).clients.map((it) => it.client_id),
+  };
 }
 
 export function Clients() {
@@ -71,11 +91,7 @@ export function Clients() {
         ]}
       />
       {state === "away" && (
-        <BulkDelete
-          label="Delete all matches"
-          noun="offline session"
-          request={(confirmed) => post("/v1/clients/delete-offline", { search: query.search, confirmed })}
-        >
+        <BulkDelete label="Delete all matches" noun="offline session" scopes={[deletionScope(query.search)]}>
           These sessions lose their subscriptions and queued messages. This cannot be undone.
         </BulkDelete>
       )}

@@ -11,6 +11,7 @@ import { Empty, Loaded } from "../../ui/States";
 import { Table } from "../../ui/Table";
 import { ClientLink, Count, Name, Sentence, Status, Time, type Tone } from "../../ui/Text";
 import { Ban } from "./Bans";
+import { REFUSALS } from "./Devices";
 
 const KINDS: Record<Schemas["ClientEventKind"], [string, Tone]> = {
   connected: ["Connected", "good"],
@@ -51,12 +52,29 @@ export function Events() {
   );
 }
 
-export function Timeline({ clientId }: { clientId: string }) {
+export function Timeline({ clientId, device }: { clientId: string; device?: Schemas["Device"] }) {
   return (
     <Card title="Timeline">
-      <EventList query={{ client_id: clientId, limit: 10 }} />
+      <EventList query={{ client_id: clientId, limit: 10 }} refusal={device?.refusal} />
     </Card>
   );
+}
+
+type Row = Pick<Schemas["ClientEvent"], "at_ms" | "reason"> &
+  Partial<Schemas["ClientEvent"]> & { label: string; tone: Tone };
+
+/** The brokers' timelines have only connection events. The registry adds a device's last refusal of another kind. */
+function rowsOf(events: Schemas["ClientEvent"][], refusal?: Schemas["DeviceRefusal"] | null): Row[] {
+  const rows: Row[] = events.map((it) => ({
+    ...it,
+    label: KINDS[it.kind][0],
+    tone: KINDS[it.kind][1],
+    reason: causeOf(it),
+  }));
+  if (!refusal || ["connect", "taken_over", "closed"].includes(refusal.kind)) return rows;
+  const { at_ms, kind, topic, rule } = refusal;
+  const denial: Row = { at_ms, label: REFUSALS[kind], tone: "bad", reason: topic ?? rule };
+  return [...rows, denial].toSorted((one, other) => other.at_ms - one.at_ms);
 }
 
 function causeOf({ reason, taken_over_by: by }: Schemas["ClientEvent"]): string {
@@ -65,7 +83,9 @@ function causeOf({ reason, taken_over_by: by }: Schemas["ClientEvent"]): string 
 
 function EventList({
   query,
+  refusal,
 }: {
+  refusal?: Schemas["DeviceRefusal"] | null;
   query: { client_id?: string; search?: string; only_refused?: boolean; limit: number };
 }) {
   const pages = usePages(
@@ -80,7 +100,7 @@ function EventList({
       {({ events, remembered_since_ms }) => (
         <Table
           label="Timeline"
-          rows={events}
+          rows={rowsOf(events, pages.back ? null : refusal)}
           empty={
             <Empty title="No events">
               The timeline covers connections, refusals and disconnections since{" "}
@@ -94,14 +114,14 @@ function EventList({
             isMixed && { title: "Client", cell: (row) => <ClientLink id={row.client_id} /> },
             {
               title: "Event",
-              cell: ({ kind, count: times, first_at_ms }) => (
+              cell: ({ label, tone, count: times = 1, first_at_ms = 0 }) => (
                 <>
-                  <Status tone={KINDS[kind][1]}>{KINDS[kind][0]}</Status>{" "}
+                  <Status tone={tone}>{label}</Status>{" "}
                   {times > 1 && <small title={`since ${stamp(first_at_ms)}`}>× {count(times)}</small>}
                 </>
               ),
             },
-            { title: "Reason", kind: "prose", cell: (row) => <Sentence text={causeOf(row)} /> },
+            { title: "Reason", kind: "prose", cell: (row) => <Sentence text={row.reason} /> },
             isMixed && { title: "User", minor: true, cell: (row) => <Name text={row.username} /> },
             { title: "Address", minor: true, cell: (row) => <Name text={row.address} /> },
             { title: "Broker", minor: true, cell: (row) => row.broker },

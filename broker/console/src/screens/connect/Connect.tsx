@@ -3,17 +3,18 @@
 import { useContext, useState } from "preact/hooks";
 import { get, post, type Schemas } from "../../api/client";
 import { useLive, useQuery } from "../../api/query";
-import { href, setParams, useParam } from "../../app/router";
+import { href } from "../../app/router";
 import { Cluster, useHasRole } from "../../app/session";
 import { download } from "../../text/download";
 import { Copy } from "../../ui/Action";
-import { Choice, Field, Form, QueryForm, Select, Submit, type Values } from "../../ui/Form";
-import { Card, DescriptionList } from "../../ui/Layout";
+import { Choice, Field, Form, Select, Submit, type Values } from "../../ui/Form";
+import { Card, DescriptionList, Heading } from "../../ui/Layout";
 import { Code } from "../../ui/Payload";
 import { Empty, LiveNotices, Loaded, Notice } from "../../ui/States";
 import { ClientLink, Name } from "../../ui/Text";
-import { Diagnosis } from "../clients/Devices";
+import { Diagnosis, useDiagnosis } from "../clients/Diagnosis";
 import {
+  type Access,
   commandOf,
   type Device,
   hostOf,
@@ -21,19 +22,34 @@ import {
   newPassword,
   OWN_TOPICS,
   passwordCommands,
+  subjectOf,
   topicOf,
 } from "./instructions";
 
 export function Connect() {
   const [device, setDevice] = useState<Device>();
-  if (!device) return <Identity done={setDevice} />;
   return (
     <>
-      <Credentials device={device} />
-      <Address device={device} />
-      <FirstMessage name={device.name} />
+      <Heading title="Connect a device" above={["/clients", "Clients"]} />
+      {device ? (
+        <>
+          <Credentials device={device} />
+          <Address device={device} />
+          <FirstMessage name={device.name} />
+        </>
+      ) : (
+        <Identity done={setDevice} />
+      )}
     </>
   );
+}
+
+/** The MqttAcls of the cluster's namespace. Those of a team, which has a role of its own, cannot select its users. */
+function aclsAmong(roles: string[]): string[] {
+  return roles.flatMap((role) => {
+    const [, namespace, name] = /^k8s:([-a-z0-9]+):([-a-z0-9.]+)$/.exec(role) ?? [];
+    return name && !roles.includes(`k8s:team/${namespace}`) ? [name] : [];
+  });
 }
 
 async function loadAccess() {
@@ -47,7 +63,7 @@ async function loadAccess() {
   };
 }
 
-async function createUser(name: string, access: { group?: string; role?: string }, roles: string[]): Promise<Device> {
+async function createUser(name: string, access: Access, roles: string[]): Promise<Device> {
   const role = access.group ? undefined : (access.role ?? OWN_TOPICS.name);
   if (role === OWN_TOPICS.name && !roles.includes(role)) {
     const actions = ["publish", "subscribe", "receive", "unsubscribe"] as const;
@@ -79,18 +95,17 @@ function Identity({ done }: { done: (device: Device) => void }) {
           const options = [
             ["", `Its own topics (${OWN_TOPICS.topic})`] as const,
             ...groups.map((name) => [JSON.stringify({ group: name }), `Group ${name}`] as const),
-            ...(isManifest ? [] : roles.map((name) => [JSON.stringify({ role: name }), `Role ${name}`] as const)),
+            ...(isManifest
+              ? aclsAmong(roles).map((acl) => [JSON.stringify({ acl }), `MqttAcl ${acl}`] as const)
+              : roles.map((name) => [JSON.stringify({ role: name }), `Role ${name}`] as const)),
           ];
           const run = async (form: Values) => {
-            const [name, access] = [
-              form("name").trim(),
-              JSON.parse(form("access") || "{}") as { group?: string; role?: string },
-            ];
+            const [name, access] = [form("name").trim(), JSON.parse(form("access") || "{}") as Access];
             if (!isManifest) return done(await createUser(name, access, roles));
             if (!/^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$/.test(name)) {
               throw new Error("a resource name consists of lower-case letters, digits, hyphens and dots");
             }
-            done({ name, manifest: manifestOf(cluster?.cluster ?? "", name, access.group) });
+            done({ name, acl: access.acl, manifest: manifestOf(cluster?.cluster ?? "", name, access) });
           };
           return (
             <Form run={run} foot={<Submit>{isManifest ? "Show manifest" : "Create user"}</Submit>}>
@@ -120,11 +135,20 @@ function Identity({ done }: { done: (device: Device) => void }) {
   );
 }
 
-function Credentials({ device: { name, password, manifest } }: { device: Device }) {
+function Credentials({ device: { name, password, manifest, acl } }: { device: Device }) {
   if (manifest) {
     return (
       <Card title="1. Apply this manifest" tools={<Copy label="Copy manifest" text={manifest} />}>
         <Code label="Manifest" text={manifest} />
+        {acl && (
+          <>
+            <p class="note">
+              Add this entry to <code>spec.subjects</code> of the MqttAcl <strong>{acl}</strong>. If that selects users
+              by label, you can give the MqttUser those labels instead.
+            </p>
+            <Code label="Subject" text={subjectOf(name)} />
+          </>
+        )}
         <p class="faint note">
           Use <code>kubectl apply</code> in the cluster's namespace, or save it beside your manifests in local mode.
           Then read the password:
@@ -142,7 +166,8 @@ function Credentials({ device: { name, password, manifest } }: { device: Device 
 }
 
 function Address({ device }: { device: Device }) {
-  const [wanted, typedHost] = [useParam("listener"), useParam("host")];
+  const [wanted, setWanted] = useState("");
+  const [typedHost, setTypedHost] = useState("");
   const request = { username: device.name, client_id: device.name };
   const rights = useQuery(() => post("/v1/rights/effective", request), request, 3000).data;
   const topic = (rights && topicOf(device.name, rights)) ?? `devices/${device.name}/test`;
@@ -167,9 +192,15 @@ function Address({ device }: { device: Device }) {
           );
           return (
             <>
-              <QueryForm names={["host"]} submit="Use this host">
-                <Field label="Host" name="host" initial={host} />
-              </QueryForm>
+              <div class="padded">
+                <Field
+                  label="Host"
+                  name="host"
+                  placeholder={hostOf(listener)}
+                  hint="Change it if the device uses another name, such as a load balancer's."
+                  onInput={({ currentTarget }) => setTypedHost(currentTarget.value.trim())}
+                />
+              </div>
               <DescriptionList
                 rows={{
                   Listener: usable.length > 1 && (
@@ -177,16 +208,18 @@ function Address({ device }: { device: Device }) {
                       label="Listener"
                       options={usable.map(({ name }) => name)}
                       value={listener.name}
-                      choose={(listener) => setParams({ listener })}
+                      choose={setWanted}
                     />
                   ),
                   Address: <code>{`${protocol}://${host}:${port}`}</code>,
                   "Certified names": hosts.join(", "),
                   "CA certificate": protocol === "mqtts" && certificate,
-                  Command: <Copy label="Copy command" text={command} />,
                 }}
               />
               <Code label="Command" text={command} />
+              <div class="padded">
+                <Copy primary label="Copy command" text={command} />
+              </div>
             </>
           );
         }}
@@ -200,6 +233,7 @@ function FirstMessage({ name }: { name: string }) {
     (id, cursor) => post("/v1/traces/poll", { client_id: name, id, cursor }),
     (page) => page.events,
   );
+  const diagnosis = useDiagnosis(name).data;
   const sent = live.items.find((it) => it.packet === "PUBLISH" && it.direction === "in" && it.verdict === "allowed");
   return (
     <Card title="3. Watch the message arrive">
@@ -211,7 +245,7 @@ function FirstMessage({ name }: { name: string }) {
         </Notice>
       ) : (
         <>
-          <Diagnosis clientId={name} />
+          {diagnosis?.verdict === "problem" && <Diagnosis found={diagnosis} />}
           <Empty title={live.isOn ? "Waiting for the first message" : "Not watching"}>
             {live.isPaused && (
               <button type="button" onClick={live.toggle}>

@@ -10,14 +10,23 @@ export interface Device {
   /** Absent if the operator generates it. */
   password?: string;
   manifest?: string;
+  /** An existing MqttAcl that has yet to select the user. */
+  acl?: string;
+}
+
+/** The source of a new device's permissions. Without any, it gets topics of its own. */
+export interface Access {
+  group?: string;
+  role?: string;
+  acl?: string;
 }
 
 export function newPassword(): string {
   return Array.from(crypto.getRandomValues(new Uint8Array(16)), (byte) => byte.toString(16).padStart(2, "0")).join("");
 }
 
-/** An MqttUser in `group`, or else with an MqttAcl for its own topics. JSON strings are valid YAML. */
-export function manifestOf(cluster: string, name: string, group?: string): string {
+/** An MqttUser, with an MqttAcl for its own topics unless it has other permissions. JSON strings are valid YAML. */
+export function manifestOf(cluster: string, name: string, { group, acl }: Access): string {
   const quoted = JSON.stringify;
   const resource = (kind: string, spec: string[]) =>
     ["apiVersion: mqtt.dunlin.io/v1alpha1", `kind: ${kind}`, `metadata: {name: ${quoted(name)}}`, "spec:"]
@@ -31,9 +40,13 @@ export function manifestOf(cluster: string, name: string, group?: string): strin
     ...(group ? [`groups: [${quoted(group)}]`] : []),
   ]);
   const rule = `{effect: Allow, actions: [Publish, Subscribe], topics: [${quoted(OWN_TOPICS.topic)}]}`;
-  return group
+  return group || acl
     ? user
     : `${user}---\n${resource("MqttAcl", [`subjects: [{user: ${quoted(name)}}]`, `rules: [${rule}]`])}`;
+}
+
+export function subjectOf(name: string): string {
+  return `- user: ${JSON.stringify(name)}`;
 }
 
 /** A topic that the device may publish to, if its ACLs allow any. */

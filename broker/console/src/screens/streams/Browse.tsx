@@ -1,5 +1,6 @@
 // Searches a stream by time, topic and payload, newest first. Payload access is audited, so it polls only on request.
 
+import { useState } from "preact/hooks";
 import { post, type Schemas } from "../../api/client";
 import { usePages, useQuery } from "../../api/query";
 import { setParams, useParam, withParams } from "../../app/router";
@@ -29,7 +30,7 @@ const RANGES = [
   ["", "All"],
 ] as const;
 
-export function Browse({ name }: { name: string }) {
+export function Browse({ name, isChart }: { name: string; isChart: boolean }) {
   const selection = {
     name,
     start: useParam("start") || null,
@@ -71,14 +72,17 @@ export function Browse({ name }: { name: string }) {
   return (
     <>
       <Selector {...selection} />
-      <Card title="Chart">
-        <NeedsRole minRole="operator" what="Charting payload values">
-          <Series selection={selection} samples={pages.data?.messages ?? []} />
-        </NeedsRole>
-      </Card>
-      <Card title="Messages" tools={tools}>
-        <Loaded query={pages}>{(page) => <Rows {...page} />}</Loaded>
-      </Card>
+      {isChart ? (
+        <Card title="Chart">
+          <NeedsRole minRole="operator" what="Charting payload values">
+            <Series selection={selection} samples={pages.data?.messages ?? []} />
+          </NeedsRole>
+        </Card>
+      ) : (
+        <Card title="Messages" tools={tools}>
+          <Loaded query={pages}>{(page) => <Rows {...page} />}</Loaded>
+        </Card>
+      )}
       {open && (
         <Dialog title={`Message ${Number(open)}`} close={() => setParams({ open: null })}>
           <NeedsRole minRole="operator" what="Payload access">
@@ -104,6 +108,10 @@ function exported({ payload, ...message }: Schemas["StreamMessage"]) {
 function Selector({ start, end, filter }: Selection) {
   const show = (form: Values) =>
     submitQuery({ start: toStart(form("start")), end: toStart(form("end")), filter: form("filter") });
+  // On a phone, the fields would push the messages off the screen.
+  const [isOpen, setOpen] = useState(
+    () => innerWidth > 760 || Boolean(end || filter) || !RANGES.some(([range]) => range === (start ?? "")),
+  );
   const ranges = (
     <Choice<string>
       label="Range"
@@ -112,6 +120,16 @@ function Selector({ start, end, filter }: Selection) {
       choose={(start) => submitQuery({ start, end: null })}
     />
   );
+  if (!isOpen) {
+    return (
+      <div class="tools">
+        {ranges}
+        <button type="button" onClick={() => setOpen(true)}>
+          Time and topic
+        </button>
+      </div>
+    );
+  }
   return (
     <Card title="Time and topic" tools={ranges}>
       <Form key={JSON.stringify([start, end, filter])} inline run={show}>

@@ -1,7 +1,7 @@
 // Stream details: size, consumer groups and messages.
 
 import { type Body, post, type Schemas } from "../../api/client";
-import { useParam } from "../../app/router";
+import { useChoice, useParam, withParams } from "../../app/router";
 import { bytes, count, duration, plural } from "../../text/format";
 import { FormAction } from "../../ui/Action";
 import { Field } from "../../ui/Form";
@@ -15,6 +15,8 @@ import { START_FORMS, toStart } from "./position";
 import { State, useStreams } from "./StreamList";
 
 type Contents = Schemas["StreamStatus"];
+
+const TABS = { messages: "Messages", chart: "Chart", groups: "Consumer groups", definition: "Definition" };
 
 export function Stream() {
   const name = useParam("name");
@@ -33,15 +35,33 @@ export function Stream() {
           status?.stream ? (
             <>
               <Statistics stream={status.stream} />
-              <Groups name={name} groups={status.stream.groups} />
-              <Browse name={name} />
-              <Definition name={name} stream={status.stream} />
+              <Tabs name={name} stream={status.stream} />
             </>
           ) : (
             <Empty title="No such stream">It was deleted, or it is not active yet.</Empty>
           )
         }
       </Loaded>
+    </>
+  );
+}
+
+function Tabs({ name, stream }: { name: string; stream: Contents }) {
+  // A link with a value to chart opens the chart.
+  const first = useParam("value") ? "chart" : "messages";
+  const tab = useChoice("tab", [first, "messages", "chart", "groups", "definition"]);
+  return (
+    <>
+      <nav class="tabs" aria-label="Stream">
+        {Object.entries(TABS).map(([one, label]) => (
+          <a key={one} href={withParams({ tab: one })} aria-current={one === tab ? "page" : undefined}>
+            {label}
+          </a>
+        ))}
+      </nav>
+      {(tab === "messages" || tab === "chart") && <Browse name={name} isChart={tab === "chart"} />}
+      {tab === "groups" && <Groups name={name} groups={stream.groups} />}
+      {tab === "definition" && <Definition name={name} stream={stream} />}
     </>
   );
 }
@@ -53,6 +73,7 @@ function Statistics({ stream }: { stream: Contents }) {
     Oldest: <Time seconds={stream.oldest_at} />,
     Newest: <Time seconds={stream.newest_at} />,
     Refused: <Count value={stream.refused} tone="warn" />,
+    "Largest lag": <Count value={Math.max(0, ...stream.groups.map(({ lag }) => lag))} />,
   };
   return (
     <>

@@ -1,10 +1,13 @@
 // A topic's last known value: from live traffic, a stream or its retained message.
 
+import { useState } from "preact/hooks";
 import { get, post, type Schemas } from "../../api/client";
 import { useQuery } from "../../api/query";
 import { href, withParams } from "../../app/router";
+import { useHasRole } from "../../app/session";
+import { bytes } from "../../text/format";
 import { Card } from "../../ui/Layout";
-import { Payload } from "../../ui/Payload";
+import { Payload, PayloadLine } from "../../ui/Payload";
 import { Empty, LiveNotices, Loaded } from "../../ui/States";
 import { Table } from "../../ui/Table";
 import { Name, Time } from "../../ui/Text";
@@ -12,6 +15,8 @@ import { NumberChart, useWatch } from "./Messages";
 
 /** Each page searches for up to two seconds. */
 const PAGES_MAX = 3;
+/** A larger retained message is fetched only when its topic is opened. */
+const PREVIEW_BYTES_MAX = 16_384;
 
 function matches(filter: string, topic: string): boolean {
   const [wanted, levels] = [filter.split("/"), topic.split("/")];
@@ -88,33 +93,63 @@ export function LastValue({ topic, known }: { topic: string; known?: Schemas["Pa
   );
 }
 
-/** Topics that the live tree lacks: those with a retained message, and the one that was typed. */
-export function QuietTopics({ search, live }: { search: string; live: string[] }) {
-  const { data } = useQuery(() => post("/v1/retained/list", { search, limit: 20 }), search, 10_000);
-  const retained = data?.items.map(({ topic }) => topic) ?? [];
-  const typed = search && !/[+#]/.test(search) && retained.length === 0 && live.length === 0 ? [search] : [];
-  const topics = [...retained, ...typed].filter((topic) => !live.includes(topic));
-  if (topics.length === 0) return null;
+interface RetainedValuesProps {
+  search: string;
+  items: Schemas["MessageSummary"][];
+  more: boolean;
+}
+
+/** Retained messages that the live tree lacks. Payload access is audited, so values need a search or a click. */
+export function RetainedValues({ search, items, more }: RetainedValuesProps) {
+  const [isAsked, setAsked] = useState(false);
+  const mayRead = useHasRole("operator");
+  const hasValues = mayRead && (isAsked || search !== "");
+  if (items.length === 0) return null;
+  const tools = (
+    <>
+      {!mayRead && <small>Values require the operator role</small>}
+      {more && <a href={href("/topics/retained", { search })}>All retained messages</a>}
+      {mayRead && !hasValues && (
+        <button type="button" onClick={() => setAsked(true)}>
+          Show values
+        </button>
+      )}
+    </>
+  );
   return (
-    <Card
-      title="Stored values"
-      tools={data?.more && <a href={href("/topics/retained", { search })}>All retained messages</a>}
-    >
+    <Card title="Retained messages" tools={tools}>
       <Table
-        label="Stored values"
-        rows={topics}
+        label="Retained messages"
+        rows={items}
+        id={(row) => row.topic}
         empty={null}
         columns={[
           {
             title: "Topic",
-            cell: (topic) => (
+            cell: ({ topic }) => (
               <a href={withParams({ topic })}>
                 <Name text={topic} />
               </a>
             ),
           },
+          hasValues && {
+            title: "Value",
+            kind: "prose",
+            cell: ({ topic, payload_bytes }) =>
+              payload_bytes > PREVIEW_BYTES_MAX ? (
+                <span class="faint">Too large for a preview</span>
+              ) : (
+                <RetainedValue topic={topic} />
+              ),
+          },
+          { title: "Size", kind: "number", minor: hasValues, cell: (row) => bytes(row.payload_bytes) },
         ]}
       />
     </Card>
   );
+}
+
+function RetainedValue({ topic }: { topic: string }) {
+  const { data, error } = useQuery(() => post("/v1/retained/read", { topic }), topic);
+  return data ? <PayloadLine payload={data.payload} /> : <span class="faint">{error}</span>;
 }

@@ -5,7 +5,7 @@ import { usePages, useQuery } from "../../api/query";
 import { setParams, useParam, withParams } from "../../app/router";
 import { bytes } from "../../text/format";
 import { Dialog, FormAction } from "../../ui/Action";
-import { BulkDelete } from "../../ui/BulkDelete";
+import { BulkDelete, type Scope } from "../../ui/BulkDelete";
 import { Export } from "../../ui/Export";
 import { Search } from "../../ui/Form";
 import { Card } from "../../ui/Layout";
@@ -15,13 +15,45 @@ import { ClientLink, Name, Time } from "../../ui/Text";
 import { Content } from "./Messages";
 
 type DelayedId = Schemas["DelayedId"];
+type Selection = { filter?: string; search?: string };
 type Read = () => Promise<Schemas["MessageContent"] | null>;
 
 /** Treats input with a wildcard as a topic filter, and other input as a substring search. */
-function useSelection(): { filter?: string; search?: string } {
+function useSelection(): Selection {
   const search = useParam("search");
   if (!search) return {};
   return /(^|\/)[+#](\/|$)/.test(search) ? { filter: search } : { search };
+}
+
+/** Text selects whole topic levels by default, so that deleting `sites/old` spares `sites/oldham`. */
+function deletionScopes({ filter, search }: Selection): [Scope, ...Scope[]] {
+  const scope = (label: string, words: string, selection: Selection): Scope => {
+    const quoted = selection.filter ?? selection.search;
+    return {
+      label,
+      text: (
+        <>
+          {words}
+          {quoted && (
+            <>
+              {" "}
+              <code>
+                <Name text={quoted} />
+              </code>
+            </>
+          )}
+          :
+        </>
+      ),
+      request: (confirmed) => post("/v1/retained/delete-matching", { ...selection, confirmed }),
+      list: async (limit) => (await post("/v1/retained/list", { ...selection, limit })).items.map(({ topic }) => topic),
+    };
+  };
+  const matching = (filter: string) => scope("This topic and below", "Topics that match the filter", { filter });
+  if (filter) return [matching(filter)];
+  if (!search) return [scope("All", "There is no search, so every retained message matches", {})];
+  const containing = scope("Any topic with this text", "Topics that contain", { search });
+  return /[+#]/.test(search) ? [containing] : [matching(`${search.replace(/\/$/, "")}/#`), containing];
 }
 
 export function Retained() {
@@ -43,11 +75,7 @@ export function Retained() {
         next={(page) => page.more && page.items.at(-1)?.topic}
         columns={["topic", "qos", "payload_bytes", "expires_at"]}
       />
-      <BulkDelete
-        label="Delete all matches"
-        noun="retained message"
-        request={(confirmed) => post("/v1/retained/delete-matching", { ...selection, confirmed })}
-      >
+      <BulkDelete label="Delete all matches" noun="retained message" scopes={deletionScopes(selection)}>
         These messages will be deleted from all brokers, without notifying subscribers. This cannot be undone.
       </BulkDelete>
     </>

@@ -1,9 +1,10 @@
 // The live topic tree. The brokers aggregate the counts and return only the expanded branches.
 
+import type { ComponentChildren } from "preact";
 import { useEffect, useState } from "preact/hooks";
 import { post, type Schemas } from "../../api/client";
 import { useQuery, viewId } from "../../api/query";
-import { href, setParams, useHistoryState, useParam } from "../../app/router";
+import { href, setParams, useHistoryState, useParam, withParams } from "../../app/router";
 import { useHasRole } from "../../app/session";
 import { byteRate, bytes, count, plural, short, visible } from "../../text/format";
 import { Search } from "../../ui/Form";
@@ -13,7 +14,7 @@ import { PayloadLine } from "../../ui/Payload";
 import { Empty, Loaded, NeedsRole, Notice } from "../../ui/States";
 import { Table } from "../../ui/Table";
 import { Name, Status, Time } from "../../ui/Text";
-import { LastValue, QuietTopics } from "./LastValue";
+import { LastValue, RetainedValues } from "./LastValue";
 
 type Node = Schemas["TopicNode"];
 
@@ -35,6 +36,8 @@ export function Tree() {
   const tree = useQuery(() => post("/v1/topics/tree", request), id, 1000, "dialog");
   // Keep showing the previous tree until the new response arrives.
   useEffect(tree.retry, [open, search]);
+  const retained = useQuery(() => post("/v1/retained/list", { search, limit: 20 }), search, 10_000).data;
+  const quiet = retained?.items.filter(({ topic }) => !tree.data?.nodes.some((node) => node.topic === topic)) ?? [];
   const toggle = (topic: string) => {
     const others = open.filter((one) => one !== topic && !one.startsWith(`${topic}/`));
     setOpen(open.includes(topic) ? others : [...open, topic].slice(-OPEN_MAX));
@@ -62,16 +65,38 @@ export function Tree() {
               ) : (
                 <>
                   <TruncationNotice cut={cut} />
-                  <Nodes nodes={nodes} open={open} toggle={toggle} chosen={chosen} isFlat={search !== ""} />
+                  <Nodes
+                    nodes={nodes}
+                    open={open}
+                    toggle={toggle}
+                    chosen={chosen}
+                    isFlat={search !== ""}
+                    empty={<NoTraffic search={search} hasRetained={quiet.length > 0} />}
+                  />
                 </>
               )
             }
           </Loaded>
         </Card>
-        <QuietTopics search={search} live={tree.data?.nodes.map(({ topic }) => topic) ?? []} />
+        <RetainedValues search={search} items={quiet} more={retained?.more ?? false} />
       </div>
       {chosen && <Topic key={chosen} topic={chosen} node={tree.data?.nodes.find(({ topic }) => topic === chosen)} />}
     </div>
+  );
+}
+
+function NoTraffic({ search, hasRetained }: { search: string; hasRetained: boolean }) {
+  if (hasRetained) return <p class="faint">No live traffic yet. These topics have a retained message.</p>;
+  return (
+    <Empty title={search ? "No topic matches yet" : "No live traffic"}>
+      Topics appear as messages arrive. <a href={href("/topics/messages")}>Publish a message</a>
+      {search && !/[+#]/.test(search) && (
+        <>
+          , or <a href={withParams({ topic: search })}>look for this topic in the streams</a>
+        </>
+      )}
+      .
+    </Empty>
   );
 }
 
@@ -91,9 +116,10 @@ interface NodesProps {
   toggle: (topic: string) => void;
   chosen: string;
   isFlat: boolean;
+  empty: ComponentChildren;
 }
 
-function Nodes({ nodes, open, toggle, chosen, isFlat }: NodesProps) {
+function Nodes({ nodes, open, toggle, chosen, isFlat, empty }: NodesProps) {
   const branch = ({ topic, children, topics, own_messages }: Node) => {
     const levels = isFlat ? [topic] : topic.split("/");
     const isFork = children > 0 && !isFlat;
@@ -126,12 +152,7 @@ function Nodes({ nodes, open, toggle, chosen, isFlat }: NodesProps) {
       rows={nodes}
       id={(row) => row.topic}
       isChosen={(row) => chosen !== "" && row.topic === chosen}
-      empty={
-        <Empty title={isFlat ? "No topic matches yet" : "No live traffic"}>
-          Topics appear as messages arrive. <a href={href("/topics/messages")}>Publish a message</a>, or see the{" "}
-          <a href={href("/topics/retained")}>retained messages</a>.
-        </Empty>
-      }
+      empty={empty}
       columns={[
         { title: "Topic", cell: branch },
         !chosen && {
