@@ -198,8 +198,8 @@ spec:
                       type: "string"
                       x-kubernetes-validations:
                         -
-                          message: "must be a duration of whole seconds from 1s to 65535s, as in 30s or 1m"
-                          rule: "self.matches('^([0-9]{1,6}(h|m|s))+$') && duration(self) >= duration('1s') && duration(self) <= duration('65535s')"
+                          message: "must be a duration from 1s to 65535s, in whole units of d, h, m, s"
+                          rule: "self.matches('^([0-9]+(d|h|m|s))+$') && duration(self.replace('d', 'h')) >= duration('1s') && 24 * duration(self.replace('d', 'h')).getSeconds() - 23 * duration(self.replace('d', 'ns')).getSeconds() <= 65535"
                     outgoingRetain:
                       description: "Whether outgoing messages keep RETAIN; default: true."
                       type: "boolean"
@@ -248,8 +248,8 @@ spec:
                       type: "string"
                       x-kubernetes-validations:
                         -
-                          message: "must be a duration of whole hours, minutes and seconds, as in 168h, 90m or 10s"
-                          rule: "self.matches('^([0-9]+(h|m|s))+$')"
+                          message: "must be a duration, in whole units of d, h, m, s"
+                          rule: "self.matches('^([0-9]+(d|h|m|s))+$')"
                     "tls":
                       default:
                         mode: "VerifyFull"

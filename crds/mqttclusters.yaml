@@ -123,8 +123,8 @@ spec:
                             type: "string"
                             x-kubernetes-validations:
                               -
-                                message: "must be a duration of whole seconds from 0s to 86400s, as in 30s or 1m"
-                                rule: "self.matches('^([0-9]{1,6}(h|m|s))+$') && duration(self) >= duration('0s') && duration(self) <= duration('86400s')"
+                                message: "must be a duration from 0s to 1d, in whole units of d, h, m, s"
+                                rule: "self.matches('^([0-9]+(d|h|m|s))+$') && 24 * duration(self.replace('d', 'h')).getSeconds() - 23 * duration(self.replace('d', 'ns')).getSeconds() <= 86400"
                           request:
                             description: "The request."
                             properties:
@@ -284,8 +284,8 @@ spec:
                         type: "string"
                         x-kubernetes-validations:
                           -
-                            message: "must be a duration of whole seconds from 0s to 86400s, as in 30s or 1m"
-                            rule: "self.matches('^([0-9]{1,6}(h|m|s))+$') && duration(self) >= duration('0s') && duration(self) <= duration('86400s')"
+                            message: "must be a duration from 0s to 1d, in whole units of d, h, m, s"
+                            rule: "self.matches('^([0-9]+(d|h|m|s))+$') && 24 * duration(self.replace('d', 'h')).getSeconds() - 23 * duration(self.replace('d', 'ns')).getSeconds() <= 86400"
                       cacheEntriesMax:
                         description: "Maximum cached responses per broker; default: 100,000."
                         maximum: 10000000.0
@@ -316,8 +316,8 @@ spec:
                             type: "string"
                             x-kubernetes-validations:
                               -
-                                message: "must be a duration of whole seconds from 1s to 604800s, as in 30s or 1m"
-                                rule: "self.matches('^([0-9]{1,6}(h|m|s))+$') && duration(self) >= duration('1s') && duration(self) <= duration('604800s')"
+                                message: "must be a duration from 1s to 7d, in whole units of d, h, m, s"
+                                rule: "self.matches('^([0-9]+(d|h|m|s))+$') && duration(self.replace('d', 'h')) >= duration('1s') && 24 * duration(self.replace('d', 'h')).getSeconds() - 23 * duration(self.replace('d', 'ns')).getSeconds() <= 604800"
                           crlSecretRef:
                             description: "The CA's CRLs in PEM or DER; default key: `ca.crl`."
                             properties:
@@ -412,8 +412,8 @@ spec:
                                 type: "string"
                                 x-kubernetes-validations:
                                   -
-                                    message: "must be a duration of whole seconds from 1s to 604800s, as in 30s or 1m"
-                                    rule: "self.matches('^([0-9]{1,6}(h|m|s))+$') && duration(self) >= duration('1s') && duration(self) <= duration('604800s')"
+                                    message: "must be a duration from 1s to 7d, in whole units of d, h, m, s"
+                                    rule: "self.matches('^([0-9]+(d|h|m|s))+$') && duration(self.replace('d', 'h')) >= duration('1s') && 24 * duration(self.replace('d', 'h')).getSeconds() - 23 * duration(self.replace('d', 'ns')).getSeconds() <= 604800"
                               requestsPerSecond:
                                 description: "Maximum requests per second per broker; default: 20."
                                 maximum: 1000.0
@@ -475,8 +475,8 @@ spec:
                         type: "string"
                         x-kubernetes-validations:
                           -
-                            message: "must be a duration of whole seconds from 0s to 604800s, as in 30s or 1m"
-                            rule: "self.matches('^([0-9]{1,6}(h|m|s))+$') && duration(self) >= duration('0s') && duration(self) <= duration('604800s')"
+                            message: "must be a duration from 0s to 7d, in whole units of d, h, m, s"
+                            rule: "self.matches('^([0-9]+(d|h|m|s))+$') && 24 * duration(self.replace('d', 'h')).getSeconds() - 23 * duration(self.replace('d', 'ns')).getSeconds() <= 604800"
                       groups:
                         description: "Groups assigned to every user of this provider."
                         items:
@@ -809,7 +809,7 @@ spec:
                             description: "Whether a token without `exp` is accepted. Default: `false`."
                             type: "boolean"
                           audience:
-                            description: "The expected `aud` claim. Required unless the keys are in a Secret."
+                            description: "The expected `aud` claim, or `*` for any. Required unless the keys are in a Secret."
                             maxLength: 1024
                             minLength: 1
                             type: "string"
@@ -818,7 +818,7 @@ spec:
                             maxLength: 256
                             type: "string"
                           issuer:
-                            description: "The expected `iss` claim. Required unless the keys are in a Secret."
+                            description: "The expected `iss` claim, or `*` for any. Required unless the keys are in a Secret."
                             maxLength: 1024
                             minLength: 1
                             type: "string"
@@ -853,8 +853,8 @@ spec:
                             type: "string"
                             x-kubernetes-validations:
                               -
-                                message: "must be a duration of whole seconds from 1s to 86400s, as in 30s or 1m"
-                                rule: "self.matches('^([0-9]{1,6}(h|m|s))+$') && duration(self) >= duration('1s') && duration(self) <= duration('86400s')"
+                                message: "must be a duration from 1s to 1d, in whole units of d, h, m, s"
+                                rule: "self.matches('^([0-9]+(d|h|m|s))+$') && duration(self.replace('d', 'h')) >= duration('1s') && 24 * duration(self.replace('d', 'h')).getSeconds() - 23 * duration(self.replace('d', 'ns')).getSeconds() <= 86400"
                           leeway:
                             description: "The clock skew allowed for `nbf`; default: 30s."
                             maxLength: 32
@@ -862,8 +862,8 @@ spec:
                             type: "string"
                             x-kubernetes-validations:
                               -
-                                message: "must be a duration of whole seconds from 0s to 600s, as in 30s or 1m"
-                                rule: "self.matches('^([0-9]{1,6}(h|m|s))+$') && duration(self) >= duration('0s') && duration(self) <= duration('600s')"
+                                message: "must be a duration from 0s to 10m, in whole units of d, h, m, s"
+                                rule: "self.matches('^([0-9]+(d|h|m|s))+$') && duration(self.replace('d', 'h')) <= duration('10m')"
                           service:
                             description: "For mosquitto-go-auth: a web service that must accept the token, sent as `Authorization:\nBearer`. Without keys or an issuer, this is the only verification."
                             properties:
@@ -1266,7 +1266,7 @@ spec:
                         description: "Password hashes in MySQL or MariaDB."
                         properties:
                           aclQuery:
-                            description: "For mosquitto-go-auth: selects topic filters by username and access."
+                            description: "For mosquitto-go-auth: selects topic filters by username and access. With `emqxFields`, it can\ninstead select the rows of an EMQX authoriser by username."
                             maxLength: 4096
                             minLength: 1
                             type: "string"
@@ -1379,7 +1379,7 @@ spec:
                         description: "Password hashes in PostgreSQL."
                         properties:
                           aclQuery:
-                            description: "For mosquitto-go-auth: selects topic filters by username and access."
+                            description: "For mosquitto-go-auth: selects topic filters by username and access. With `emqxFields`, it can\ninstead select the rows of an EMQX authoriser by username."
                             maxLength: 4096
                             minLength: 1
                             type: "string"
@@ -1629,8 +1629,8 @@ spec:
                         type: "string"
                         x-kubernetes-validations:
                           -
-                            message: "must be a duration of whole seconds from 0s to 86400s, as in 30s or 1m"
-                            rule: "self.matches('^([0-9]{1,6}(h|m|s))+$') && duration(self) >= duration('0s') && duration(self) <= duration('86400s')"
+                            message: "must be a duration from 0s to 1d, in whole units of d, h, m, s"
+                            rule: "self.matches('^([0-9]+(d|h|m|s))+$') && 24 * duration(self.replace('d', 'h')).getSeconds() - 23 * duration(self.replace('d', 'ns')).getSeconds() <= 86400"
                       requestsMax:
                         description: "Maximum concurrent requests per broker; default: 32."
                         maximum: 4096.0
@@ -1643,8 +1643,8 @@ spec:
                         type: "string"
                         x-kubernetes-validations:
                           -
-                            message: "must be a duration of whole seconds from 1s to 60s, as in 30s or 1m"
-                            rule: "self.matches('^([0-9]{1,6}(h|m|s))+$') && duration(self) >= duration('1s') && duration(self) <= duration('60s')"
+                            message: "must be a duration from 1s to 1m, in whole units of d, h, m, s"
+                            rule: "self.matches('^([0-9]+(d|h|m|s))+$') && duration(self.replace('d', 'h')) >= duration('1s') && duration(self.replace('d', 'h')) <= duration('1m')"
                     required:
                       - "name"
                     type: "object"
@@ -2184,8 +2184,8 @@ spec:
                       type: "string"
                       x-kubernetes-validations:
                         -
-                          message: "must be a duration from 1h to 87600h (ten years), as in 2160h"
-                          rule: "self.matches('^([0-9]{1,6}(h|m|s))+$') && duration(self) >= duration('1h') && duration(self) <= duration('87600h')"
+                          message: "must be a duration from 1h to 3650d, in whole units of d, h, m, s"
+                          rule: "self.matches('^([0-9]+(d|h|m|s))+$') && 24 * duration(self.replace('d', 'h')).getSeconds() - 23 * duration(self.replace('d', 'ns')).getSeconds() >= 3600 && 24 * duration(self.replace('d', 'h')).getSeconds() - 23 * duration(self.replace('d', 'ns')).getSeconds() <= 315360000"
                     limits:
                       default: {}
                       description: "Enrolment rate limits."
@@ -3096,14 +3096,14 @@ spec:
                         description: "A recurring period in which brokers may be restarted."
                         properties:
                           duration:
-                            description: "The window's length; at least a minute."
+                            description: "The window's length, from `1m` to `31d`."
                             maxLength: 32
                             minLength: 1
                             type: "string"
                             x-kubernetes-validations:
                               -
-                                message: "must be a duration of whole hours, minutes and seconds, as in 168h, 90m or 10s"
-                                rule: "self.matches('^([0-9]+(h|m|s))+$')"
+                                message: "must be a duration, in whole units of d, h, m, s"
+                                rule: "self.matches('^([0-9]+(d|h|m|s))+$')"
                           schedule:
                             description: "When the window opens, as a cron schedule: `0 2 * * SAT` is each Saturday at 02:00."
                             maxLength: 128
@@ -3128,8 +3128,8 @@ spec:
                       type: "string"
                       x-kubernetes-validations:
                         -
-                          message: "must be a duration of whole hours, minutes and seconds, as in 168h, 90m or 10s"
-                          rule: "self.matches('^([0-9]+(h|m|s))+$')"
+                          message: "must be a duration, in whole units of d, h, m, s"
+                          rule: "self.matches('^([0-9]+(d|h|m|s))+$')"
                     onFailure:
                       default: "Revert"
                       description: "The action when an updated broker fails. Revert rolls back version, image, resources,\npodTemplate and brokerConfig without changing the spec. Stop leaves the failed broker for\ninspection."
@@ -3149,8 +3149,8 @@ spec:
                       type: "string"
                       x-kubernetes-validations:
                         -
-                          message: "must be a duration of whole hours, minutes and seconds, as in 168h, 90m or 10s"
-                          rule: "self.matches('^([0-9]+(h|m|s))+$')"
+                          message: "must be a duration, in whole units of d, h, m, s"
+                          rule: "self.matches('^([0-9]+(d|h|m|s))+$')"
                     rebalance:
                       default: true
                       description: "Whether to rebalance clients after a rollout, drain or scaling, until each broker is within\n20 % of its share. Respects `paused` and maintenance windows."
@@ -3181,8 +3181,8 @@ spec:
                       type: "string"
                       x-kubernetes-validations:
                         -
-                          message: "must be a duration of whole hours, minutes and seconds, as in 168h, 90m or 10s"
-                          rule: "self.matches('^([0-9]+(h|m|s))+$')"
+                          message: "must be a duration, in whole units of d, h, m, s"
+                          rule: "self.matches('^([0-9]+(d|h|m|s))+$')"
                     inflightMax:
                       default: 1024
                       description: "Maximum in-flight messages to a client."
@@ -3384,8 +3384,8 @@ spec:
                       type: "string"
                       x-kubernetes-validations:
                         -
-                          message: "must be a duration from 1h to 87600h (ten years), as in 2160h"
-                          rule: "self.matches('^([0-9]{1,6}(h|m|s))+$') && duration(self) >= duration('1h') && duration(self) <= duration('87600h')"
+                          message: "must be a duration from 1h to 3650d, in whole units of d, h, m, s"
+                          rule: "self.matches('^([0-9]+(d|h|m|s))+$') && 24 * duration(self.replace('d', 'h')).getSeconds() - 23 * duration(self.replace('d', 'ns')).getSeconds() >= 3600 && 24 * duration(self.replace('d', 'h')).getSeconds() - 23 * duration(self.replace('d', 'ns')).getSeconds() <= 315360000"
                     ocspStapling:
                       description: "Staples OCSP responses to the server certificates; default: none."
                       properties:
@@ -3449,8 +3449,8 @@ spec:
                               type: "string"
                               x-kubernetes-validations:
                                 -
-                                  message: "must be a duration from 1h to 87600h (ten years), as in 2160h"
-                                  rule: "self.matches('^([0-9]{1,6}(h|m|s))+$') && duration(self) >= duration('1h') && duration(self) <= duration('87600h')"
+                                  message: "must be a duration from 1h to 3650d, in whole units of d, h, m, s"
+                                  rule: "self.matches('^([0-9]+(d|h|m|s))+$') && 24 * duration(self.replace('d', 'h')).getSeconds() - 23 * duration(self.replace('d', 'ns')).getSeconds() >= 3600 && 24 * duration(self.replace('d', 'h')).getSeconds() - 23 * duration(self.replace('d', 'ns')).getSeconds() <= 315360000"
                           type: "object"
                       type: "object"
                     serverCertificates:
@@ -3499,15 +3499,14 @@ spec:
                               - "name"
                             type: "object"
                           serverNames:
-                            description: "The SNI names to match; default with `secretRef`: the certificate's DNS names."
+                            description: "The SNI names to match, where `\"\"` matches a client without SNI; default with `secretRef`: the certificate's DNS names."
                             items:
                               maxLength: 253
-                              minLength: 1
                               type: "string"
                               x-kubernetes-validations:
                                 -
-                                  message: "must be a DNS name, with or without a leading *.: clients send no IP address as a server name"
-                                  rule: "self.matches('^(\\\\*\\\\.)?([A-Za-z0-9][A-Za-z0-9-]*\\\\.)*[A-Za-z]([A-Za-z0-9-]*[A-Za-z0-9])?$')"
+                                  message: "must be a DNS name, with or without a leading *., or empty for clients that connect to an IP address"
+                                  rule: "self == '' || self.matches('^(\\\\*\\\\.)?([A-Za-z0-9][A-Za-z0-9-]*\\\\.)*[A-Za-z]([A-Za-z0-9-]*[A-Za-z0-9])?$')"
                             maxItems: 16
                             type: "array"
                         type: "object"
@@ -3517,7 +3516,7 @@ spec:
                             rule: "has(self.secretRef) != has(self.issuerRef)"
                           -
                             message: "issuerRef needs serverNames: list the DNS names that the certificate is for"
-                            rule: "!has(self.issuerRef) || has(self.serverNames) && self.serverNames.size() > 0"
+                            rule: "!has(self.issuerRef) || has(self.serverNames) && self.serverNames.exists(name, name != '')"
                           -
                             message: "keyAlgorithm needs issuerRef: specify the issuer, or remove keyAlgorithm"
                             rule: "!has(self.keyAlgorithm) || has(self.issuerRef)"

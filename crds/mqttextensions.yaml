@@ -194,8 +194,8 @@ spec:
                       type: "string"
                       x-kubernetes-validations:
                         -
-                          message: "must be a duration from 10ms to 5m, as in 500ms or 5s"
-                          rule: "self.matches('^([0-9]{1,6}(ms|s|m))+$') && duration(self) >= duration('10ms') && duration(self) <= duration('300s')"
+                          message: "must be a duration from 10ms to 5m, in whole units of d, h, m, s, ms"
+                          rule: "self.matches('^([0-9]+(d|h|m|s|ms))+$') && duration(self.replace('d', 'h')) >= duration('10ms') && duration(self.replace('d', 'h')) <= duration('5m')"
                   type: "object"
                 module:
                   description: "The module source: exactly one of `configMapRef`, `url`, `image` and `file`."

@@ -77,8 +77,8 @@ spec:
                       type: "string"
                       x-kubernetes-validations:
                         -
-                          message: "must be a duration from 0ms to 60s, as in 20ms or 1s"
-                          rule: "self.matches('^[0-9]{1,5}m?s$') && duration(self) <= duration('60s')"
+                          message: "must be a duration from 0s to 1m, in whole units of d, h, m, s, ms"
+                          rule: "self.matches('^([0-9]+(d|h|m|s|ms))+$') && duration(self.replace('d', 'h')) <= duration('1m')"
                     messagesMax:
                       description: "Maximum messages; default: 500."
                       maximum: 10000.0
@@ -641,8 +641,8 @@ spec:
                   type: "string"
                   x-kubernetes-validations:
                     -
-                      message: "must be a duration of whole seconds from 1s to 600s, as in 30s or 1m"
-                      rule: "self.matches('^([0-9]{1,6}(h|m|s))+$') && duration(self) >= duration('1s') && duration(self) <= duration('600s')"
+                      message: "must be a duration from 1s to 10m, in whole units of d, h, m, s"
+                      rule: "self.matches('^([0-9]+(d|h|m|s))+$') && duration(self.replace('d', 'h')) >= duration('1s') && duration(self.replace('d', 'h')) <= duration('10m')"
               required:
                 - "clusterRef"
               type: "object"

@@ -157,8 +157,8 @@ spec:
                           type: "string"
                           x-kubernetes-validations:
                             -
-                              message: "must be a duration from 1h to 87600h (ten years), as in 2160h"
-                              rule: "self.matches('^([0-9]{1,6}(h|m|s))+$') && duration(self) >= duration('1h') && duration(self) <= duration('87600h')"
+                              message: "must be a duration from 1h to 3650d, in whole units of d, h, m, s"
+                              rule: "self.matches('^([0-9]+(d|h|m|s))+$') && 24 * duration(self.replace('d', 'h')).getSeconds() - 23 * duration(self.replace('d', 'ns')).getSeconds() >= 3600 && 24 * duration(self.replace('d', 'h')).getSeconds() - 23 * duration(self.replace('d', 'ns')).getSeconds() <= 315360000"
                       type: "object"
                       x-kubernetes-validations:
                         -
@@ -311,7 +311,7 @@ spec:
                       type: "string"
                   type: "object"
                 conditions:
-                  description: "Ready, CredentialsIssued and Enforced. CertificateRenewed is a warning, present only while it\nis False."
+                  description: "Ready, CredentialsIssued and Enforced. CertificateRenewed is a warning, present only while it\nis False. PasswordOverlap is present while a previous password is valid."
                   items:
                     description: "Condition contains details for one aspect of the current state of this API Resource."
                     properties:

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Args as ClapArgs, Parser, Subcommand, ValueEnum};
+use jiff::{Span, SpanRelativeTo};
 
 use crate::logging::LogFormat;
 
@@ -213,9 +214,14 @@ pub struct DownArgs {
     pub state: StateArgs,
 }
 
+/// Parses the duration of any flag: as in manifests, or in a longer form such as `2 days` or `PT30M`.
 pub(crate) fn parse_duration(text: &str) -> Result<Duration, String> {
-    operator_api::measure::duration(text).ok_or_else(|| {
-        "must be whole days, hours, minutes or seconds, as in 365d, 1h30m or 60s".to_owned()
+    let longer_form = || {
+        let span: Span = text.parse().ok()?;
+        span.to_duration(SpanRelativeTo::days_are_24_hours()).ok()?.try_into().ok()
+    };
+    operator_api::measure::duration(text).or_else(longer_form).ok_or_else(|| {
+        "must be days, hours, minutes or seconds, as in 365d, 1h30m or 60s".to_owned()
     })
 }
 
@@ -227,7 +233,61 @@ pub(crate) fn parse_seconds(text: &str) -> Result<u64, String> {
 
 #[cfg(test)]
 mod tests {
+    use clap::{Arg, CommandFactory as _};
+
     use super::*;
+
+    /// Whether a flag's name or placeholder suggests a duration.
+    fn is_named_like_a_duration(usage: &str) -> bool {
+        let words = ["duration", "seconds", "minutes", "hours", "timeout", "interval", "lifetime"];
+        words.iter().any(|word| usage.to_lowercase().contains(word))
+    }
+
+    /// Checks a command and its subcommands, and returns the number of flags that take a duration.
+    fn assert_durations_accept_days(command: &clap::Command) -> usize {
+        let mut checked = command.get_subcommands().map(assert_durations_accept_days).sum();
+        for flag in command.get_arguments() {
+            let accepts = |text: &str| {
+                let alone = Arg::new("x").long("x").value_parser(flag.get_value_parser().clone());
+                let line = ["test".to_owned(), format!("--x={text}")];
+                clap::Command::new("test").arg(alone).try_get_matches_from(line).is_ok()
+            };
+            let name = format!("{} {}", command.get_name(), flag.get_id());
+            let is_start_position = accepts("-24h") && !accepts("24h");
+            assert!(!is_start_position || accepts("-1d"), "{name}");
+            let has_units = !accepts("1x") && ["1s", "1h"].into_iter().any(accepts);
+            if has_units
+                || is_named_like_a_duration(&format!("{name} {:?}", flag.get_value_names()))
+            {
+                assert!(["90d", "1d12h", "3650d"].into_iter().all(accepts), "{name}");
+                checked += 1;
+            }
+        }
+        checked
+    }
+
+    /// The commands of `kubectl mqtt` are those of `ctl`.
+    #[test]
+    fn every_duration_flag_accepts_days() {
+        assert!(assert_durations_accept_days(&Args::command()) > 10);
+        // The operator cannot depend on the broker, so read the broker's flags from their reference.
+        let reference = include_str!("../../docs/reference/commands.md");
+        let broker = reference.split("\n## ").find(|it| it.starts_with("mqtt-broker\n")).unwrap();
+        for line in broker.lines().map(str::trim).filter(|line| line.starts_with('-')) {
+            let usage = line.split("  ").next().unwrap();
+            assert!(!is_named_like_a_duration(usage), "check that {usage} accepts days");
+        }
+    }
+
+    #[test]
+    fn a_duration_may_be_written_in_a_longer_form() {
+        for text in ["1d12h", "1d 12h", "36 hours", "1 day, 12 hrs", "PT36H", "36.0h"] {
+            assert_eq!(parse_duration(text), Ok(Duration::from_hours(36)), "{text}");
+        }
+        for text in ["", "10", "-1h", "1y", "1 month"] {
+            assert!(parse_duration(text).is_err(), "{text}");
+        }
+    }
 
     #[test]
     fn the_command_lines_in_the_readme_parse() {

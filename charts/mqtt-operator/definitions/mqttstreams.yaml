@@ -88,8 +88,8 @@ spec:
                         type: "string"
                         x-kubernetes-validations:
                           -
-                            message: "must be a duration of whole seconds from 1s to 86400s, as in 30s or 1m"
-                            rule: "self.matches('^([0-9]{1,6}(h|m|s))+$') && duration(self) >= duration('1s') && duration(self) <= duration('86400s')"
+                            message: "must be a duration from 1s to 1d, in whole units of d, h, m, s"
+                            rule: "self.matches('^([0-9]+(d|h|m|s))+$') && duration(self.replace('d', 'h')) >= duration('1s') && 24 * duration(self.replace('d', 'h')).getSeconds() - 23 * duration(self.replace('d', 'ns')).getSeconds() <= 86400"
                       name:
                         description: "The `GROUP` of `$share/GROUP/$stream/NAME/FILTER`."
                         maxLength: 253
@@ -134,8 +134,8 @@ spec:
                       type: "string"
                       x-kubernetes-validations:
                         -
-                          message: "must be a duration of at least 1s, as in 90m, 168h or 7d"
-                          rule: "self.matches('^([0-9]{1,9}(d|h|m|s))+$') && self.matches('[1-9]')"
+                          message: "must be a duration of at least 1s, in whole units of d, h, m, s"
+                          rule: "self.matches('^([0-9]+(d|h|m|s))+$') && self.matches('[1-9]')"
                     bytes:
                       description: "Maximum bytes per broker, at least `64Ki`."
                       maxLength: 24

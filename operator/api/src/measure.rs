@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-/// Parses a duration such as `168h`, `1h30m`, `365d` or `20ms`. A field's schema may allow fewer
-/// units.
+/// Parses a duration such as `168h`, `1h30m`, `365d` or `20ms`. A field's schema may exclude
+/// milliseconds.
 ///
 /// Returns `None` on overflow, or unless it consists of integers with `d`, `h`, `m`, `s` or `ms`.
 #[must_use]
@@ -27,6 +27,14 @@ pub fn duration(text: &str) -> Option<Duration> {
             return Some(sum);
         }
     }
+}
+
+/// Formats a duration in the largest unit that divides it, such as `90m` or `7d`.
+pub(crate) fn format_duration(time: Duration) -> String {
+    let millis = time.as_millis();
+    let units = [("d", 86_400_000), ("h", 3_600_000), ("m", 60_000), ("s", 1_000), ("ms", 1)];
+    let unit = units.into_iter().find(|(_, size)| millis >= *size && millis.is_multiple_of(*size));
+    unit.map_or_else(|| "0s".to_owned(), |(name, size)| format!("{}{name}", millis / size))
 }
 
 /// Parses a byte quantity such as `65536`, `64Ki`, `10M` or `1Gi`.

@@ -3,8 +3,12 @@
 //! The API server estimates a CEL rule's cost from the largest valid object, so every string, list
 //! and map is bounded. A rule's message explains the fix.
 
+use std::time::Duration;
+
 use schemars::{Schema, SchemaGenerator, json_schema};
 use serde_json::{Value, json};
+
+use crate::measure::format_duration;
 
 /// Maximum length of an ACL rule's topic filter, in characters.
 pub(crate) const TOPIC_LENGTH_MAX: u32 = 512;
@@ -80,40 +84,52 @@ pub(crate) fn version(_: &mut SchemaGenerator) -> Schema {
     )
 }
 
-/// A Kubernetes duration, such as `90m` or `168h`.
+/// A duration such as `1d12h`, in the given units, that satisfies all `bounds`.
+fn duration_with(units: &str, bounds: &[String], range: &str) -> Schema {
+    let rule = [&[format!("self.matches('^([0-9]+({units}))+$')")], bounds].concat().join(" && ");
+    let units = units.replace('|', ", ");
+    string(1, 32, &[(&rule, &format!("must be a duration{range}, in whole units of {units}"))])
+}
+
+/// A duration from `min` to `max`. Bounds of an hour or more are compared in whole seconds.
+fn duration_between(units: &str, min: Duration, max: Duration) -> Schema {
+    // CEL's `duration` has no days. Counting a day as an hour does not change a comparison with less
+    // than an hour. Otherwise, multiply by 24, and subtract 23 times the value without its days.
+    let as_hours = "duration(self.replace('d', 'h'))";
+    let without_days = "duration(self.replace('d', 'ns'))";
+    let bounds = [(">=", min), ("<=", max)].map(|(operator, bound)| match bound.as_secs() {
+        ..3_600 => format!("{as_hours} {operator} duration('{}')", format_duration(bound)),
+        seconds => format!(
+            "24 * {as_hours}.getSeconds() - 23 * {without_days}.getSeconds() {operator} {seconds}"
+        ),
+    });
+    let range = format!(" from {} to {}", format_duration(min), format_duration(max));
+    duration_with(units, &bounds[usize::from(min.is_zero())..], &range)
+}
+
+/// A duration of whole seconds, such as `90m` or `7d`.
 pub(crate) fn duration(_: &mut SchemaGenerator) -> Schema {
-    string(
-        1,
-        32,
-        &[(
-            "self.matches('^([0-9]+(h|m|s))+$')",
-            "must be a duration of whole hours, minutes and seconds, as in 168h, 90m or 10s",
-        )],
-    )
+    duration_with("d|h|m|s", &[], "")
+}
+
+/// A duration of at least a second.
+pub(crate) fn nonzero_duration(_: &mut SchemaGenerator) -> Schema {
+    duration_with("d|h|m|s", &["self.matches('[1-9]')".into()], " of at least 1s")
 }
 
 /// A duration from `MIN` to `MAX` seconds.
-pub(crate) fn duration_within<const MIN: u32, const MAX: u32>(_: &mut SchemaGenerator) -> Schema {
-    let rule = format!(
-        "self.matches('^([0-9]{{1,6}}(h|m|s))+$') && duration(self) >= duration('{MIN}s') && \
-         duration(self) <= duration('{MAX}s')"
-    );
-    let message =
-        format!("must be a duration of whole seconds from {MIN}s to {MAX}s, as in 30s or 1m");
-    string(1, 32, &[(&rule, &message)])
+pub(crate) fn duration_within<const MIN: u64, const MAX: u64>(_: &mut SchemaGenerator) -> Schema {
+    duration_between("d|h|m|s", Duration::from_secs(MIN), Duration::from_secs(MAX))
+}
+
+/// A duration from `MIN` to `MAX` milliseconds, which is less than an hour.
+pub(crate) fn short_duration<const MIN: u64, const MAX: u64>(_: &mut SchemaGenerator) -> Schema {
+    duration_between("d|h|m|s|ms", Duration::from_millis(MIN), Duration::from_millis(MAX))
 }
 
 /// The lifetime of a certificate: a duration from an hour to ten years.
-pub(crate) fn lifetime(_: &mut SchemaGenerator) -> Schema {
-    string(
-        1,
-        32,
-        &[(
-            "self.matches('^([0-9]{1,6}(h|m|s))+$') && duration(self) >= duration('1h') && \
-             duration(self) <= duration('87600h')",
-            "must be a duration from 1h to 87600h (ten years), as in 2160h",
-        )],
-    )
+pub(crate) fn lifetime(generator: &mut SchemaGenerator) -> Schema {
+    duration_within::<3_600, { 3_650 * 86_400 }>(generator)
 }
 
 /// An amount of bytes as a Kubernetes quantity, such as `64Ki`.
@@ -211,9 +227,9 @@ pub(crate) fn ca_ids(generator: &mut SchemaGenerator) -> Schema {
 
 /// SNI server names, which are never IP addresses.
 pub(crate) fn server_names(_: &mut SchemaGenerator) -> Schema {
-    let rule = r"self.matches('^(\\*\\.)?([A-Za-z0-9][A-Za-z0-9-]*\\.)*[A-Za-z]([A-Za-z0-9-]*[A-Za-z0-9])?$')";
-    let message = "must be a DNS name, with or without a leading *.: clients send no IP address as a server name";
-    list(string(1, 253, &[(rule, message)]), 16)
+    let rule = r"self == '' || self.matches('^(\\*\\.)?([A-Za-z0-9][A-Za-z0-9-]*\\.)*[A-Za-z]([A-Za-z0-9-]*[A-Za-z0-9])?$')";
+    let message = "must be a DNS name, with or without a leading *., or empty for clients that connect to an IP address";
+    list(string(0, 253, &[(rule, message)]), 16)
 }
 
 /// An MQTT username.
@@ -404,12 +420,6 @@ pub(crate) fn broker_url(_: &mut SchemaGenerator) -> Schema {
 /// A list of such URLs.
 pub(crate) fn broker_urls(generator: &mut SchemaGenerator) -> Schema {
     list(broker_url(generator), 15)
-}
-
-/// A duration of up to a minute, in milliseconds or seconds.
-pub(crate) fn short_duration(_: &mut SchemaGenerator) -> Schema {
-    let rule = "self.matches('^[0-9]{1,5}m?s$') && duration(self) <= duration('60s')";
-    string(1, 32, &[(rule, "must be a duration from 0ms to 60s, as in 20ms or 1s")])
 }
 
 /// A command and its arguments.

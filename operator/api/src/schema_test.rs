@@ -1,8 +1,11 @@
 //! Tests of the schemas as a whole.
 
+use std::time::Duration;
+
+use kube::core::cel::{compile_schema, validate_compiled};
 use serde_json::Value;
 
-use crate::crds;
+use crate::{crds, measure};
 
 /// Walks a schema and returns the paths of strings, lists and maps without a bound.
 fn unbounded(schema: &Value, path: &str, found: &mut Vec<String>) {
@@ -125,4 +128,74 @@ fn no_item_of_a_list_gets_a_default_that_its_manifest_lacks() {
             "spec",
         );
     }
+}
+
+/// The fields of all specs, at any depth, with their paths.
+fn spec_fields() -> Vec<(String, Value)> {
+    fn walk(schema: &Value, path: &str, found: &mut Vec<(String, Value)>) {
+        let named = schema["properties"].as_object().into_iter().flatten();
+        let unnamed = ["items", "additionalProperties"].map(|inner| ("*", &schema[inner]));
+        for (name, field) in named.map(|(name, field)| (name.as_str(), field)).chain(unnamed) {
+            if field.is_object() {
+                let path = format!("{path}.{name}");
+                walk(field, &path, found);
+                found.push((path, field.clone()));
+            }
+        }
+    }
+    let mut found = Vec::new();
+    for crd in crds() {
+        let schema = serde_json::to_value(&crd.spec.versions[0].schema).unwrap();
+        walk(&schema["openAPIV3Schema"]["properties"]["spec"], &crd.spec.names.kind, &mut found);
+    }
+    found
+}
+
+/// Checks that a field accepts exactly the range that its error names, however it is written.
+fn assert_accepts_its_range(path: &str, message: &str, accepts: impl Fn(&str) -> bool) {
+    let mut bounds = message.split([' ', ',']).filter_map(measure::duration);
+    let range = bounds.next().unwrap_or_default()..=bounds.next().unwrap_or(Duration::MAX);
+    let mut texts =
+        ["1d12h", "12h1d", "1d1d", "90d", "3650d", "87600h"].map(str::to_owned).to_vec();
+    for bound in [range.start(), range.end()].map(|bound| bound.as_secs().min(u32::MAX.into())) {
+        for seconds in bound.saturating_sub(1)..=bound + 1 {
+            texts.push(format!("{seconds}s"));
+            texts.push(format!("{}d{}s", seconds / 86_400, seconds % 86_400));
+        }
+    }
+    for text in texts {
+        let is_in_range = range.contains(&measure::duration(&text).unwrap());
+        assert_eq!(accepts(&text), is_in_range, "{path}: {text} {message}");
+    }
+}
+
+#[test]
+fn every_duration_accepts_days_within_the_range_that_its_error_names() {
+    let mut checked = 0;
+    for (path, field) in spec_fields().iter().filter(|(_, field)| field["type"] == "string") {
+        let rules = compile_schema(field);
+        let accepts = |text: &str| validate_compiled(&rules, &text.into(), None).is_ok();
+        assert!(!accepts("-24h") || accepts("-1d"), "{path}");
+        let has_units = !accepts("1x") && ["1s", "1m", "1h", "24h"].into_iter().any(accepts);
+        if has_units || field["default"].as_str().and_then(measure::duration).is_some() {
+            let message = field["x-kubernetes-validations"][0]["message"].as_str();
+            assert_accepts_its_range(path, message.expect(path), accepts);
+            checked += 1;
+        }
+    }
+    assert!(checked > 20, "{checked}");
+}
+
+/// A number of seconds cannot be written in days. The two exceptions are released.
+#[test]
+fn no_new_duration_is_a_number() {
+    let units = ["Milliseconds", "Millis", "Ms", "Seconds", "Minutes", "Hours", "Days"];
+    let paths = spec_fields().into_iter().map(|(path, _)| path);
+    let mut numbers =
+        Vec::from_iter(paths.filter(|it| units.iter().any(|unit| it.ends_with(unit))));
+    numbers.sort();
+    assert_eq!(
+        numbers,
+        ["MqttCluster.listeners.*.httpIdleTimeoutSeconds", "MqttExtension.timerSeconds"]
+    );
 }

@@ -50,7 +50,7 @@ pub struct MaintenanceWindow {
     /// When the window opens, as a cron schedule: `0 2 * * SAT` is each Saturday at 02:00.
     #[schemars(length(min = 1, max = 128))]
     pub schedule: String,
-    /// The window's length; at least a minute.
+    /// The window's length, from `1m` to `31d`.
     #[schemars(schema_with = "schema::duration")]
     pub duration: String,
     /// The schedule's time zone, such as Europe/Berlin; default: UTC.

@@ -22,7 +22,7 @@ pub struct Batch {
     pub bytes_max: Option<String>,
     /// Maximum wait for a batch to fill; default: 20ms.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schemars(schema_with = "schema::short_duration")]
+    #[schemars(schema_with = "schema::short_duration::<0, 60_000>")]
     pub linger: Option<String>,
 }
 

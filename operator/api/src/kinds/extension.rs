@@ -106,7 +106,7 @@ pub struct Limits {
     /// Separately limits the wait for an instance, the call with its HTTP requests, and its
     /// publishes: `10ms` to `5m`; default: `5s`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schemars(schema_with = "timeout")]
+    #[schemars(schema_with = "schema::short_duration::<10, 300_000>")]
     pub timeout: Option<String>,
     /// Instances per broker in addition to one per worker; default: 8.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -181,12 +181,6 @@ fn url(_: &mut SchemaGenerator) -> Schema {
 fn sha256(_: &mut SchemaGenerator) -> Schema {
     let rule = "self.matches('^(sha256:)?[0-9A-Fa-f]{64}$')";
     schema::string(1, 71, &[(rule, "must be 64 hexadecimal digits, as sha256sum prints them")])
-}
-
-fn timeout(_: &mut SchemaGenerator) -> Schema {
-    let rule = "self.matches('^([0-9]{1,6}(ms|s|m))+$') && duration(self) >= duration('10ms') && \
-                duration(self) <= duration('300s')";
-    schema::string(1, 32, &[(rule, "must be a duration from 10ms to 5m, as in 500ms or 5s")])
 }
 
 /// An amount of bytes from `MIN` KiB to 256 MiB.

@@ -13,7 +13,7 @@ use crate::schema;
 pub struct Retention {
     /// Maximum message age, such as `168h` or `7d`; default: no limit.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schemars(schema_with = "age")]
+    #[schemars(schema_with = "schema::nonzero_duration")]
     pub age: Option<String>,
     /// Maximum bytes per broker, at least `64Ki`.
     #[schemars(schema_with = "bytes")]
@@ -101,11 +101,6 @@ pub(crate) fn filters(generator: &mut SchemaGenerator) -> Schema {
         "a stream stores messages that clients publish: use ordinary topics, as in line/#";
     json_schema!({"type": "array", "items": schema::topic_filter(generator), "minItems": 1,
         "maxItems": 64, "x-kubernetes-validations": [{"rule": rule, "message": message}]})
-}
-
-fn age(_: &mut SchemaGenerator) -> Schema {
-    let rule = "self.matches('^([0-9]{1,9}(d|h|m|s))+$') && self.matches('[1-9]')";
-    schema::string(1, 32, &[(rule, "must be a duration of at least 1s, as in 90m, 168h or 7d")])
 }
 
 fn bytes(_: &mut SchemaGenerator) -> Schema {

@@ -124,3 +124,4 @@
 - {kind: MqttRule, metadata: {name: past}, spec: {clusterRef: {name: fleet}, sql: s, actions: [{republish: {topic: b}}], stream: {name: a, start: -1h30m}}}
 - {kind: MqttCluster, metadata: {name: web}, spec: {version: 0.2.0, listeners: [{name: web, port: 8444, protocol: https, authentication: [x509]}, {name: plain, port: 8080, protocol: http, acknowledgePlaintext: true}]}}
 - {kind: MqttAcl, metadata: {name: conditional}, spec: {clusterRef: {name: a}, subjects: [{clientID: "pump-*", usernamePattern: "^app-"}], when: {qos: [0, 1], shareName: g}, rules: [{effect: Allow, actions: [Subscribe], topics: [a]}]}}
+- {kind: MqttCluster, metadata: {name: days}, spec: {version: 0.4.0, tls: {leafLifetime: 3650d, revocation: {crl: {lifetime: 1d12h}}}, sessions: {expiryMax: 90d}}}

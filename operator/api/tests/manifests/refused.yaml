@@ -65,11 +65,15 @@
   manifest: {kind: MqttCluster, metadata: {name: a}, spec: {version: 0.1.0, tls: {serverCertificates: [{serverNames: [a.example]}]}}}
 - says: "issuerRef needs serverNames"
   manifest: {kind: MqttCluster, metadata: {name: a}, spec: {version: 0.1.0, tls: {serverCertificates: [{issuerRef: {name: b}}]}}}
-- says: "clients send no IP address as a server name"
+- says: "or empty for clients that connect to an IP address"
   manifest: {kind: MqttCluster, metadata: {name: a}, spec: {version: 0.1.0, tls: {serverCertificates: [{secretRef: {name: b}, serverNames: [10.0.0.1]}]}}}
 - says: "secretName or issuerRef, not both"
   manifest: {kind: MqttCluster, metadata: {name: a}, spec: {version: 0.1.0, tls: {authority: {secretName: a, issuerRef: {name: b}}}}}
-- says: "must be a duration from 1h to 87600h"
+- says: "must be a duration from 1h to 3650d"
+  manifest: {kind: MqttCluster, metadata: {name: a}, spec: {version: 0.1.0, tls: {leafLifetime: 3650d1s}}}
+- says: "must be a duration from 1h to 3650d"
+  manifest: {kind: MqttCluster, metadata: {name: a}, spec: {version: 0.1.0, tls: {leafLifetime: 99999999999999999999d}}}
+- says: "must be a duration from 1h to 3650d"
   manifest: {kind: MqttCluster, metadata: {name: a}, spec: {version: 0.1.0, tls: {leafLifetime: 10m}}}
 - says: "must be a DNS name"
   manifest: {kind: MqttCluster, metadata: {name: a}, spec: {version: 0.1.0, tls: {subjectAltNames: ["a b"]}}}
@@ -85,7 +89,7 @@
   manifest: {kind: MqttCluster, metadata: {name: a}, spec: {version: 0.1.0, image: {repository: "broker:latest@x"}}}
 - says: "digest must be sha256:"
   manifest: {kind: MqttCluster, metadata: {name: a}, spec: {version: 0.1.0, image: {digest: abc}}}
-- says: "must be a duration of whole hours"
+- says: "must be a duration, in whole units of d, h, m, s"
   manifest: {kind: MqttCluster, metadata: {name: a}, spec: {version: 0.1.0, rollout: {minimumStable: soon}}}
 - says: "exactly one of password and x509"
   manifest: {kind: MqttUser, metadata: {name: u}, spec: {clusterRef: {name: a}, authentication: {password: {}, x509: {}}}}
@@ -183,9 +187,9 @@
   manifest: {kind: MqttCluster, metadata: {name: a}, spec: {version: 0.1.0, authentication: [{name: a, redis: {address: r}}, {name: B, redis: {address: r}}]}}
 - says: "refers to a listener that doesn't exist"
   manifest: {kind: MqttCluster, metadata: {name: a}, spec: {version: 0.1.0, authentication: [{name: a, redis: {address: r}, listeners: [plain]}]}}
-- says: "from 1s to 60s"
+- says: "from 1s to 1m"
   manifest: {kind: MqttCluster, metadata: {name: a}, spec: {version: 0.1.0, authentication: [{name: a, redis: {address: r}, timeout: 500ms}]}}
-- says: "from 0s to 86400s"
+- says: "from 0s to 1d"
   manifest: {kind: MqttCluster, metadata: {name: a}, spec: {version: 0.1.0, authentication: [{name: a, redis: {address: r}, cache: 25h}]}}
 - says: "several addresses need cluster or sentinel"
   manifest: {kind: MqttSink, metadata: {name: a}, spec: {clusterRef: {name: fleet}, redis: {address: "a,b"}}}
@@ -223,7 +227,7 @@
   manifest: {kind: MqttSink, metadata: {name: a}, spec: {clusterRef: {name: fleet}, connectionsMax: 1}}
 - says: "exactly one of postgresql"
   manifest: {kind: MqttSink, metadata: {name: a}, spec: {clusterRef: {name: fleet}, redis: {address: r}, kafka: {address: k}}}
-- says: "from 0ms to 60s"
+- says: "from 0s to 1m"
   manifest: {kind: MqttSink, metadata: {name: a}, spec: {clusterRef: {name: fleet}, redis: {address: r}, batch: {linger: 61s}}}
 - says: "several with commas"
   manifest: {kind: MqttSink, metadata: {name: a}, spec: {clusterRef: {name: fleet}, kafka: {address: "PLAINTEXT://k:9092"}}}

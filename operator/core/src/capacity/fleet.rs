@@ -102,10 +102,10 @@ impl Fleet {
             ),
             ("qos", "0, 1 or 2", self.qos <= 2),
             ("offline", "from 0% to 100%", (0.0..=1.0).contains(&self.offline)),
-            ("outage", "from 1s to 8760h", (1..=8760 * 3600).contains(&self.outage_seconds)),
+            ("outage", "from 1s to 365d", (1..=8760 * 3600).contains(&self.outage_seconds)),
             (
                 "stream",
-                "from 1s to 87600h",
+                "from 1s to 3650d",
                 self.stream_seconds.is_none_or(|age| (1..=87_600 * 3600).contains(&age)),
             ),
             ("subscribers", "at least 1", self.subscribers > 0),

@@ -47,6 +47,6 @@ fn parse_window(window: &MaintenanceWindow) -> Result<(Schedule, Duration), Stri
     let schedule = Schedule::parse(&window.schedule, window.time_zone.as_deref());
     let duration = measure::duration(&window.duration)
         .filter(|duration| (SHORTEST..=LONGEST).contains(duration))
-        .ok_or("duration must be from 1m to 744h")?;
+        .ok_or("duration must be from 1m to 31d")?;
     Ok((schedule.map_err(|error| error.to_string())?, duration))
 }

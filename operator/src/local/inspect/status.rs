@@ -22,7 +22,7 @@ const LINES_MAX: usize = 20;
 /// The state directory cannot be found.
 pub(in super::super) async fn status(args: &StatusArgs) -> anyhow::Result<ExitCode> {
     let state = StateDir::new(&args.state.state)?;
-    let deadline = Instant::now() + args.wait.unwrap_or_default();
+    let started = Instant::now();
     loop {
         let looked = Instant::now();
         let missing = check_all_ready(&state);
@@ -30,7 +30,7 @@ pub(in super::super) async fn status(args: &StatusArgs) -> anyhow::Result<ExitCo
             write_out(&format!("{ready}\n"));
             return Ok(ExitCode::SUCCESS);
         }
-        if Instant::now() >= deadline {
+        if started.elapsed() >= args.wait.unwrap_or_default() {
             let lines = missing.err().unwrap_or_default();
             let more = lines.len().saturating_sub(LINES_MAX);
             for line in lines.iter().take(LINES_MAX) {
