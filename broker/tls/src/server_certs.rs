@@ -248,7 +248,7 @@ impl Loader {
             }));
             pair = self.flag_missing_intermediate(pair, Some(old));
         }
-        for name in &entry.server_names {
+        for name in entry.server_names.iter().filter(|name| !name.is_empty()) {
             if !matches_name(&own, name) {
                 let file = entry.certificate.display();
                 tracing::warn!(%file, name, "a certificate is served for a name that it does not cover");

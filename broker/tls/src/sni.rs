@@ -17,9 +17,9 @@ use super::ocsp::Stapler;
 /// The chains of one set of files.
 #[derive(Debug)]
 pub(super) struct Chains {
-    /// The default, for clients without SNI or with a name that is not in `by_name`.
+    /// The default, for a name that is not in `by_name`.
     main: Arc<CertifiedKey>,
-    /// Keyed by lower-case name; a wildcard is written `*.example.com`.
+    /// Keyed by lower-case name; a wildcard is written `*.example.com`, and no SNI is empty.
     by_name: HashMap<String, Arc<CertifiedKey>>,
 }
 
@@ -62,7 +62,7 @@ pub(super) struct Resolver {
 
 impl ResolvesServerCert for Resolver {
     fn resolve(&self, hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
-        let name = hello.server_name().filter(|_| self.uses_sni);
+        let name = self.uses_sni.then(|| hello.server_name().unwrap_or_default());
         let chain = Arc::clone(self.chains.load().choose(name));
         record_server_key(chain.key.algorithm());
         Some(match &self.stapler {

@@ -57,7 +57,7 @@ pub fn check_server_chain(
     check_key(&chain, &key_pem)?;
     check_chain_validity(&chain, now)?;
     let facts = CertificateFacts::from_pem(&chain_pem).map_err(|why| format!("tls.crt: {why}"))?;
-    check_names(&facts.names, server_names)?;
+    check_names(&facts, server_names)?;
     let entries = [("tls.crt", chain_pem), ("tls.key", key_pem)];
     Ok(entries.map(|(name, content)| (name.to_owned(), content.to_vec())).into())
 }
@@ -146,13 +146,20 @@ pub fn check_renewed_chain(
     Ok(())
 }
 
-fn check_names(certified: &[String], wanted: &[String]) -> Result<(), String> {
-    if certified.iter().all(|name| name.parse::<std::net::IpAddr>().is_ok()) {
+fn check_names(facts: &CertificateFacts, wanted: &[String]) -> Result<(), String> {
+    // Without a subjectAltName, many devices verify the Common Name.
+    let common_name = [facts.common_name.to_ascii_lowercase()];
+    let certified = if facts.names.is_empty() { &common_name[..] } else { &facts.names };
+    let mut names = wanted.iter().filter(|name| !name.is_empty());
+    let uncovered = names.find(|name| !matches_name(certified, &name.to_ascii_lowercase()));
+    if facts.names.iter().all(|name| name.parse::<std::net::IpAddr>().is_ok())
+        && (wanted.is_empty() || uncovered.is_some())
+    {
         return Err(
             "the certificate in tls.crt has no DNS name: get one with a subjectAltName".into()
         );
     }
-    match wanted.iter().find(|name| !matches_name(certified, &name.to_ascii_lowercase())) {
+    match uncovered {
         None => Ok(()),
         Some(name) => Err(format!(
             "the certificate in tls.crt is for {}, not for {name}: change it or serverNames",

@@ -102,6 +102,17 @@ async fn old_brokers_get_no_key_that_they_would_refuse() {
 }
 
 #[tokio::test]
+async fn old_brokers_get_no_chain_for_clients_without_sni() {
+    let (world, running) = World::ready_at(9).await;
+    world.give("old", &Company::new().server("old.example", 0));
+    let entry = json!({"secretRef": {"name": "old"}, "serverNames": [""]});
+    world.set_spec("tls", json!({"serverCertificates": [entry]}));
+    world.until_cluster_says("Ready", "BrokersTooOld", "need 10 for an empty name").await;
+    assert!(world.deleted_pods().is_empty(), "{}", world.broker_toml());
+    running.stop().await;
+}
+
+#[tokio::test]
 async fn a_chain_is_ordered_from_cert_manager_and_the_order_is_deleted_with_its_entry() {
     let (world, running) = World::ready_at(5).await;
     let mut entry = json!({"issuerRef": {"name": "company"}, "serverNames": ["MQTT.example"]});

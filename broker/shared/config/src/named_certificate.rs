@@ -22,8 +22,8 @@ pub struct NamedCertificate {
     pub certificate: PathBuf,
     /// The private key, as a PEM file.
     pub key: PathBuf,
-    /// The SNI names to match, ignoring case and a trailing dot; `*.` matches one label. Empty: the
-    /// certificate's DNS names.
+    /// The SNI names to match, ignoring case and a trailing dot; `*.` matches one label, and `""`
+    /// a client without SNI. Default: the certificate's DNS names.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub server_names: Vec<String>,
 }
@@ -35,7 +35,7 @@ pub enum ServerNameError {
     /// Not a valid SNI name.
     #[error(
         "{path} has {value:?}: use a DNS name, such as \"mqtt.example.com\" or \"*.example.com\"; \
-         SNI carries no IP address or port"
+         for clients that connect to an IP address, use \"\""
     )]
     Malformed {
         /// The key's path.
@@ -68,7 +68,7 @@ pub(crate) fn validate(
         for name in &mut entry.server_names {
             let path = at.join("server_names");
             let plain = name.strip_suffix('.').unwrap_or(name).to_ascii_lowercase();
-            if !is_server_name(&plain) {
+            if !name.is_empty() && !is_server_name(&plain) {
                 return Err(ServerNameError::Malformed { path, value: name.clone() }.into());
             }
             if taken.contains(&plain) {

@@ -46,6 +46,19 @@ fn devices_with_the_old_root_and_with_the_new_one_each_get_their_chain() {
 }
 
 #[test]
+fn the_empty_name_selects_the_chain_for_mqtt_clients_without_sni() {
+    let (files, old_root) = (Files::new(), Ca::root("old"));
+    let main = files.servers.issue(&params(&["localhost", "127.0.0.1"], ALWAYS));
+    let old = old_root.issue(&params(&["127.0.0.1"], ALWAYS));
+    files.put("tls", &main);
+    files.put("old", &old);
+    let store = files.member(&format!("{OLD}server_names = ['']"));
+    assert!(shows(listener(&store), &old_root, "127.0.0.1", &old));
+    assert!(shows(listener(&store), &files.root, "localhost", &main));
+    assert!(shows(store.admin_config().unwrap(), &files.root, "127.0.0.1", &main));
+}
+
+#[test]
 fn the_admin_api_shows_the_main_chain_for_every_name() {
     let (files, old_root) = (Files::new(), Ca::root("old"));
     let (main, old) = (files.servers.localhost(ALWAYS), old_root.localhost(ALWAYS));
@@ -95,7 +108,8 @@ fn a_bad_named_certificate_harms_only_itself_and_a_member_starts_without_it() {
 #[test]
 fn an_invalid_sni_name_is_refused_with_its_position() {
     let files = Files::new();
-    for name in ["", "*", "a.*.example", "10.0.0.1", "a.example:8883", "a..example", "ü.example"] {
+    for name in [".", "*", "a.*.example", "10.0.0.1", "a.example:8883", "a..example", "ü.example"]
+    {
         let error = files.config("tls", &format!("{OLD}server_names = ['{name}']")).unwrap_err();
         assert!(error.starts_with("tls.named_certificates[0].server_names has"), "{error}");
     }

@@ -11,7 +11,7 @@ use crate::schema;
 #[schemars(extend("x-kubernetes-validations" = [
     {"rule": "has(self.secretRef) != has(self.issuerRef)",
      "message": "a server certificate requires exactly one of secretRef and issuerRef"},
-    {"rule": "!has(self.issuerRef) || has(self.serverNames) && self.serverNames.size() > 0",
+    {"rule": "!has(self.issuerRef) || has(self.serverNames) && self.serverNames.exists(name, name != '')",
      "message": "issuerRef needs serverNames: list the DNS names that the certificate is for"},
     {"rule": "!has(self.keyAlgorithm) || has(self.issuerRef)",
      "message": "keyAlgorithm needs issuerRef: specify the issuer, or remove keyAlgorithm"},
@@ -28,7 +28,7 @@ pub struct ServerCertificate {
     /// The algorithm of the key that cert-manager generates; default: EcdsaP256.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub key_algorithm: Option<KeyAlgorithm>,
-    /// The SNI names to match; default with `secretRef`: the certificate's DNS names.
+    /// The SNI names to match, where `""` matches a client without SNI; default with `secretRef`: the certificate's DNS names.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(schema_with = "schema::server_names")]
     pub server_names: Vec<String>,

@@ -45,9 +45,10 @@ pub fn server_secret(cluster: &str, spec: &ServerCertificate) -> String {
     format!("{cluster}-server-{digest}")
 }
 
-/// The server names in lower case, sorted.
+/// The server names in lower case, sorted, without the empty one.
 pub(crate) fn dns_names(spec: &ServerCertificate) -> Vec<String> {
     let mut names: Vec<_> = spec.server_names.iter().map(|n| n.to_ascii_lowercase()).collect();
+    names.retain(|name| !name.is_empty());
     names.sort();
     names.dedup();
     names

@@ -11,6 +11,8 @@ use crate::user::SecretData;
 
 /// The feature level required for SNI certificates and pinned keys.
 const OUTSIDE_CERTIFICATES_LEVEL: u32 = 5;
+/// The feature level required for an empty server name.
+const WITHOUT_SNI_LEVEL: u32 = 10;
 const ENTRIES: [&str; 2] = ["tls.crt", "tls.key"];
 
 /// A certificate chain that brokers select by SNI.
@@ -53,9 +55,22 @@ impl ValidatedCluster {
         if used.is_empty() {
             return None;
         }
-        let problem = self.too_old(history, OUTSIDE_CERTIFICATES_LEVEL, &used)?;
+        let Some(problem) = self.too_old(history, OUTSIDE_CERTIFICATES_LEVEL, &used) else {
+            return self.hold_back_empty_name(history);
+        };
         self.server_chains.clear();
         self.authentication.retain(|source| !has_issuer(source));
+        Some(problem)
+    }
+
+    fn hold_back_empty_name(&mut self, history: &History) -> Option<Problem> {
+        self.server_chains.iter().flat_map(|it| &it.server_names).find(|it| it.is_empty())?;
+        let problem =
+            self.too_old(history, WITHOUT_SNI_LEVEL, &["an empty name in serverNames"])?;
+        self.server_chains.retain(|chain| chain.server_names != [""]);
+        for chain in &mut self.server_chains {
+            chain.server_names.retain(|name| !name.is_empty());
+        }
         Some(problem)
     }
 }
@@ -87,7 +102,10 @@ pub(super) fn chains(cluster: &MqttCluster, facts: &ClusterFacts) -> Vec<ServerC
             None => cert_manager::server_secret(name, spec),
         },
         is_from_cert_manager: spec.secret_ref.is_none(),
-        server_names: cert_manager::dns_names(spec),
+        server_names: cert_manager::dns_names(spec)
+            .into_iter()
+            .chain(spec.server_names.iter().find(|name| name.is_empty()).cloned())
+            .collect(),
     });
     chains.collect()
 }

@@ -51,8 +51,10 @@ impl Jwt {
         let service = config.service.as_ref().map(|http| Service::new(http, source.requests_max));
         let (keys, service) =
             (Keys::new(config, source.grace, source.timeout), service.transpose()?);
+        let [issuer, audience] =
+            [&config.issuer, &config.audience].map(|claim| claim.clone().filter(|it| it != "*"));
         Ok(Self {
-            config: config.clone(),
+            config: JwtSource { issuer, audience, ..config.clone() },
             keys,
             database,
             service,

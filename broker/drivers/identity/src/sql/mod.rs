@@ -25,6 +25,9 @@ use broker_remote::pool::{Pool, Protocol};
 const CONDITIONS: [&str; 7] =
     ["permission", "allow", "action", "access", "qos", "retain", "ipaddr"];
 
+/// The columns that EMQX 5 reads from an ACL table. The first one identifies such a table.
+const RULE_COLUMNS: [&str; 5] = ["permission", "action", "topic", "qos", "retain"];
+
 /// A statement and the values that are bound to it.
 struct Query {
     text: String,
@@ -102,7 +105,7 @@ impl Sql {
             || self.is_count_positive(&self.config.query, username).await?)
     }
 
-    /// Runs the mosquitto-go-auth superuser and ACL queries.
+    /// Runs the superuser and ACL queries.
     pub(crate) async fn add_permissions(&self, identity: &mut Identity) -> Result<()> {
         if let Some(text) = &self.config.superuser_query {
             identity.is_superuser = self.is_count_positive(text, &identity.name).await?;
@@ -112,6 +115,10 @@ impl Sql {
         };
         for access in [READ, WRITE, SUBSCRIBE] {
             let rows = self.query_rows(text, &identity.name, Some(access)).await?;
+            let is_rule = |row: &Row| row.iter().any(|(name, _)| name == RULE_COLUMNS[0]);
+            if self.format.is_emqx() && rows.first().is_some_and(is_rule) {
+                return login_acl(rows).apply_restrictions(identity);
+            }
             rows.first().map_or(Ok(()), check_unconditional)?;
             let cells = rows.iter().filter_map(|row| row.first());
             for (column, value) in cells.filter(|(_, value)| !value.is_null()) {
@@ -149,12 +156,20 @@ impl ProviderClient for Sql {
     }
 }
 
+/// An entry whose `acl` has one rule for each row, in order.
+fn login_acl(rows: Vec<Row>) -> Entry {
+    let rule = |row: Row| {
+        Value::from_iter(row.into_iter().filter(|(name, _)| RULE_COLUMNS.contains(&name.as_str())))
+    };
+    Entry([("acl".to_owned(), rows.into_iter().map(rule).collect())].into_iter().collect())
+}
+
 /// Rejects condition columns: an ACL row grants its first column unconditionally.
 fn check_unconditional(row: &Row) -> Result<()> {
     let has = |name: &&str| row.iter().any(|(column, _)| column.eq_ignore_ascii_case(name));
     match CONDITIONS.into_iter().find(has).filter(|_| row.len() > 1) {
         Some(name) => Err(Failure::User(format!(
-            "acl_query can't enforce the column {name}; select only allowed topics, or return acl from query"
+            "acl_query can't enforce the column {name}; select only allowed topics, or set emqx_fields and select permission, action and topic"
         ))),
         None => Ok(()),
     }

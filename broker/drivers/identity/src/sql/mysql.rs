@@ -8,7 +8,7 @@ use mysql_async::prelude::Queryable as _;
 use mysql_async::{Conn, Error, Statement, Value as Cell};
 use serde_json::Value;
 
-use super::{Query, Row, login};
+use super::{Query, RULE_COLUMNS, Row, login};
 use crate::user_entry;
 use broker_remote::failure::{Failure, Result};
 use broker_remote::http_client::REPLY_BYTES_MAX;
@@ -75,7 +75,9 @@ async fn select(
     query: &Query,
 ) -> Result<Vec<Row>, Error> {
     let mut parameters = vec![Cell::from(query.username.as_str()); statement.num_params().into()];
-    if let (Some(access), Some(second)) = (query.access, parameters.get_mut(1)) {
+    // In a query for EMQX's rules, every parameter is the username.
+    let has_rules = statement.columns().iter().any(|it| it.name_str() == RULE_COLUMNS[0]);
+    if let (Some(access), Some(second), false) = (query.access, parameters.get_mut(1), has_rules) {
         *second = access.into();
     }
     let mut result = connection.exec_iter(statement, parameters).await?;

@@ -108,6 +108,23 @@ async fn forged_tokens_cause_one_fetch_and_a_withdrawn_key_is_dropped_at_the_nex
 }
 
 #[tokio::test]
+async fn an_asterisk_accepts_any_issuer_or_audience_but_only_the_published_keys() {
+    let own = key();
+    let keys = json!({"keys": [jwk(&own)]}).to_string();
+    let web = Web::start(move |_| (200, keys.clone()));
+    for (issuer, audience, signer, expected) in [
+        ("*", "*", &own, "ada []"),
+        ("*", "*", &key(), "TokenInvalid"),
+        ("*", "other", &own, "TokenInvalid"),
+        ("them", "*", &own, "NotMine"),
+    ] {
+        let (issuer, audience) = (Some(issuer.into()), Some(audience.into()));
+        let source = JwtSource { jwks_url: Some(web.url("/")), issuer, audience, ..ours() };
+        assert_eq!(login(&driver!(jwt, source), "", &signed(signer)).await, expected);
+    }
+}
+
+#[tokio::test]
 async fn an_issuer_that_returns_garbage_or_never_responds_is_unavailable() {
     for (body, expected) in [
         ("<html>", "not a discovery document"),

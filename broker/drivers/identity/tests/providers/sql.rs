@@ -77,6 +77,7 @@ async fn rows_become_answers_and_names_stay_values(dialect: &Dialect) {
     }
     emqx_hashes_use_their_scheme_and_exact_salt(dialect).await;
     only_the_listed_emqx_fields_are_read(dialect).await;
+    an_invalid_rule_of_emqx_rejects_the_login(dialect).await;
     let denying = "SELECT topic, 'deny' AS permission FROM acls WHERE username = $1";
     let denying = dialect.with(|sql| sql.acl_query = Some(denying.into()));
     expect(&denying, "pump", "Unusable…the column permission").await;
@@ -133,6 +134,17 @@ async fn only_the_listed_emqx_fields_are_read(dialect: &Dialect) {
         assert_eq!(pump.is_superuser, expected, "{column}");
     }
     assert!(!identity(&dialect.selecting("1 AS is_superuser"), "pump", None).await.is_superuser);
+}
+
+async fn an_invalid_rule_of_emqx_rejects_the_login(dialect: &Dialect) {
+    let rules = "SELECT topic, 'deny' AS permission FROM acls WHERE username = $1";
+    let [postgresql, mysql] = dialect.config(|sql| {
+        (sql.acl_query, sql.first_row) = (Some(rules.into()), true);
+    });
+    let emqx_fields = vec!["password_hash".into()];
+    let driver = build(RawProvider { postgresql, mysql, emqx_fields, ..RawProvider::default() });
+    expect(&driver, "pump", "Unusable…action must be").await;
+    expect(&driver, "o'hara", "o'hara []").await;
 }
 
 async fn the_queries_of_go_auth_give_permissions(dialect: &Dialect) {

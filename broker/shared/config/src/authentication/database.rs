@@ -26,7 +26,8 @@ pub struct SqlSource {
     pub first_row: bool,
     /// Selects a count or a boolean. A user with a count above 0, or true, may use every topic.
     pub superuser_query: Option<String>,
-    /// For mosquitto-go-auth: selects topic filters by username and access (1, 2 or 4).
+    /// For mosquitto-go-auth: selects topic filters by username and access (1, 2 or 4). With
+    /// `emqx_fields`, it can instead select the rows of an EMQX authoriser by username.
     pub acl_query: Option<String>,
     /// For mosquitto-go-auth: the salt encoding of `PBKDF2$` hashes.
     #[serde(skip_serializing_if = "is_default")]

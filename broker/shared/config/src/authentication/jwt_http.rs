@@ -14,9 +14,9 @@ use crate::raw::is_default;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct JwtSource {
-    /// The expected `iss` claim. Required unless `keys_file` or `secret` is set.
+    /// The expected `iss` claim, or `*` for any. Required unless `keys_file` or `secret` is set.
     pub issuer: Option<String>,
-    /// The expected `aud` claim. Required unless `keys_file` or `secret` is set.
+    /// The expected `aud` claim, or `*` for any. Required unless `keys_file` or `secret` is set.
     pub audience: Option<String>,
     /// The URL of a JSON Web Key Set.
     pub jwks_url: Option<String>,

@@ -31,7 +31,8 @@ pub struct SqlSource {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "schema::text::<4096>")]
     pub superuser_query: Option<String>,
-    /// For mosquitto-go-auth: selects topic filters by username and access.
+    /// For mosquitto-go-auth: selects topic filters by username and access. With `emqxFields`, it can
+    /// instead select the rows of an EMQX authoriser by username.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "schema::text::<4096>")]
     pub acl_query: Option<String>,

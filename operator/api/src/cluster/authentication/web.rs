@@ -28,11 +28,11 @@ use crate::schema;
 ]))]
 #[serde(rename_all = "camelCase")]
 pub struct JwtSource {
-    /// The expected `iss` claim. Required unless the keys are in a Secret.
+    /// The expected `iss` claim, or `*` for any. Required unless the keys are in a Secret.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "schema::text::<1024>")]
     pub issuer: Option<String>,
-    /// The expected `aud` claim. Required unless the keys are in a Secret.
+    /// The expected `aud` claim, or `*` for any. Required unless the keys are in a Secret.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "schema::text::<1024>")]
     pub audience: Option<String>,
