@@ -94,7 +94,7 @@ pub fn import(input: Input<'_>, users: &[String], options: Options<'_>) -> Resul
         plan.report.entry_for(Different, text, guess);
     }
     plan.report_remaining(&root)?;
-    plan.finish()
+    plan.finish("emqx.md")
 }
 
 fn is_enabled(setting: &Setting<'_>) -> Result<bool, Error> {

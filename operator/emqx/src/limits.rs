@@ -1,7 +1,7 @@
 //! Translates protocol limits and features, with EMQX's defaults where they differ from Dunlin's.
 
 use operator_migration::Difference::{Different, Unsupported, Wider};
-use operator_migration::{Error, Plan, QOS0_ADVICE, Setting};
+use operator_migration::{Error, Plan, Setting};
 use serde_json::json;
 
 use crate::Source;
@@ -59,9 +59,12 @@ pub(crate) fn import_limits(source: &Source<'_>, plan: &mut Plan<'_>) -> Result<
     let inflight = mqtt("max_inflight");
     let inflight = plan.clamp(inflight.number()?.unwrap_or(32), 1..=u16::MAX.into(), &inflight);
     plan.limit_queues(inflight, queued, &mqtt("max_mqueue_len"));
-    plan.report_drops_oldest(&mqtt("max_mqueue_len"));
-    if mqtt("mqueue_store_qos0").flag(true)? {
-        plan.remark(Different, QOS0_ADVICE, &mqtt("mqueue_store_qos0"));
+    if mqtt("max_mqueue_len").is_set() {
+        plan.report_drops_oldest(&mqtt("max_mqueue_len"));
+    }
+    if mqtt("mqueue_store_qos0").flag(false)? {
+        let text = "QoS 0 messages are not queued for an offline session. Publish and subscribe at QoS 1 where that matters";
+        plan.remark(Different, text, &mqtt("mqueue_store_qos0"));
     }
     let expiry = mqtt("session_expiry_interval");
     let expiry = plan.clamp(seconds(&expiry)?.unwrap_or(7_200), 1..=u64::MAX, &expiry);
@@ -95,11 +98,6 @@ fn add_protocol_limits(source: &Source<'_>, plan: &mut Plan<'_>) -> Result<(), E
         Some(STRATEGIES.iter().find(|(own, _)| *own == it)?.1)
     })?;
     let [timeout, aliases] = ["idle_timeout", "max_topic_alias"].map(mqtt);
-    // EMQX's default would let one client fill gigabytes with topics.
-    if !aliases.is_set() {
-        let text = "A client can set 32 topic aliases instead of 65,535. If devices ignore the limit in CONNACK, raise brokerConfig.mqtt.topic_alias_maximum";
-        plan.remark(Different, text, &aliases);
-    }
     let settings = [
         ("keep_alive_max_seconds", json!(keep_alive.unwrap_or(0))),
         (
@@ -107,6 +105,7 @@ fn add_protocol_limits(source: &Source<'_>, plan: &mut Plan<'_>) -> Result<(), E
             json!(plan.clamp(seconds(&timeout)?.unwrap_or(15), 1..=600, &timeout)),
         ),
         ("topic_levels_max", json!(optional_limit(&mqtt("max_topic_levels"), 201, plan)?)),
+        // EMQX's default would let one client fill gigabytes with topics.
         (
             "topic_alias_maximum",
             json!(aliases.number()?.map(|it| plan.clamp(it, 0..=u16::MAX.into(), &aliases))),
@@ -161,7 +160,7 @@ fn add_retained_limits(root: &Setting<'_>, plan: &mut Plan<'_>) -> Result<(), Er
     if let Some(count @ 1..) = limit.number()? {
         let count = plan.clamp(count, 1..=1_000_000_000, &limit);
         plan.set_spec("retained.messagesMax", count);
-    } else {
+    } else if limit.is_set() {
         let text = "The cluster keeps up to a million retained messages. For more, raise spec.retained.messagesMax";
         plan.remark(Different, text, &limit);
     }
@@ -180,10 +179,6 @@ fn add_features(root: &Setting<'_>, plan: &mut Plan<'_>) -> Result<(), Error> {
         .unwrap_or(1_000_000);
     let count = if root.get("delayed.enable").flag(true)? { count.min(u32::MAX.into()) } else { 0 };
     plan.set_spec("brokerConfig.delayed", json!({"messages_max": count, "seconds_max": 4_294_967}));
-    if count > 0 {
-        let text = "A Unix time in $delayed/TIME/TOPIC is rejected, which an MQTT 3 client cannot notice. Publish with the delay in seconds. A will to a $delayed/ topic is dropped, so use a Will Delay Interval";
-        plan.report.add(Different, text);
-    }
     for entry in root.get("auto_subscribe.topics").items() {
         let filter =
             entry.required_text("topic")?.replace("${clientid}", "%c").replace("${username}", "%u");

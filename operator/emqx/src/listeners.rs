@@ -118,12 +118,6 @@ pub(crate) fn import_listeners(
     by_ca.into_iter().for_each(|(pem, names)| add_certificate_provider(pem, &names, plan));
     report_quic(&root.get("listeners.quic"), plan);
     share_service(service, plan);
-    if plan.listeners().iter().any(|it| it["acknowledgePlaintext"] == false)
-        && plan.options.ca.is_none()
-    {
-        let text = "TLS: the cluster has a new CA, and sends an imported server certificate only to clients that request one of its DNS names. To keep your CA for all clients, add --ca-key";
-        plan.report.add(Different, text);
-    }
     Ok(listeners)
 }
 

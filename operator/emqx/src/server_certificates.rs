@@ -1,7 +1,7 @@
 //! Imports the listeners' server certificates, which all listeners of a cluster share.
 
-use operator_migration::Difference::{Different, Unsupported};
-use operator_migration::tls::host_names;
+use operator_migration::Difference::{Different, LostAccess, Unsupported};
+use operator_migration::tls::{LOST_CERTIFICATE, host_names};
 use operator_migration::{Error, Plan, Setting};
 use operator_pki::{CertificateFacts, SecretData, check_server_chain, with_intermediates};
 use serde_json::json;
@@ -11,6 +11,8 @@ use crate::Source;
 struct Certificate {
     facts: CertificateFacts,
     data: SecretData,
+    /// Its DNS names, or else its Common Name.
+    names: Vec<String>,
 }
 
 /// The certificates so far, in the order of their listeners.
@@ -43,7 +45,8 @@ fn add_server_names(
             plan.push_spec("tls.subjectAltNames", name);
         }
     }
-    names.retain(|name| name.parse::<std::net::IpAddr>().is_err());
+    let is_dns = |last: &str| last.starts_with(char::is_alphabetic) && !last.contains(':');
+    names.retain(|name| name.rsplit('.').next().is_some_and(is_dns));
     names
 }
 
@@ -65,15 +68,20 @@ impl ServerCertificates {
         let bundle = read_pem(source, &cacertfile, "cacert.pem")?.unwrap_or_default();
         let chain = with_intermediates(&chain.unwrap_or_default(), &bundle, plan.options.now);
         let key = read_pem(source, &keyfile, "key.pem")?.unwrap_or_default();
+        // The first is also for clients without SNI, so it needs no DNS name.
+        let own = CertificateFacts::from_pem(chain.as_bytes());
+        let is_first = self.0.first().is_none_or(|first| own.as_ref() == Ok(&first.facts));
+        let wanted = Vec::from_iter(is_first.then(String::new));
         let data = [("tls.crt".to_owned(), chain.into()), ("tls.key".to_owned(), key.into())];
-        let checked = check_server_chain(&data.into(), &[], plan.options.now)
-            .and_then(|data| Ok((CertificateFacts::from_pem(&data["tls.crt"])?, data)));
+        let checked = check_server_chain(&data.into(), &wanted, plan.options.now)
+            .and_then(|data| Ok((own?, data)));
         let (facts, data) = match checked {
             Ok(checked) => checked,
             Err(reason) => {
                 let text = format!(
                     "These server certificates are omitted, because spec.tls.serverCertificates would reject their Secret: {reason}"
                 );
+                plan.report.entry_for(LostAccess, LOST_CERTIFICATE, certfile.describe());
                 [certfile, keyfile].iter().for_each(|it| plan.remark(Unsupported, &text, it));
                 return Ok(());
             }
@@ -87,17 +95,29 @@ impl ServerCertificates {
         match self.0.iter_mut().find(|it| is_same(it)) {
             Some(known) if known.data["tls.crt"].len() < data["tls.crt"].len() => known.data = data,
             Some(_) => {}
-            None => self.0.push(Certificate { facts, data }),
+            None => self.0.push(Certificate { facts, data, names }),
         }
         Ok(())
     }
 
     /// Puts each certificate into a Secret that the MqttCluster refers to.
     pub(crate) fn store_in_secrets(self, plan: &mut Plan<'_>) {
-        for Certificate { facts, data } in self.0 {
+        let has_tls = plan.listeners().iter().any(|it| it["acknowledgePlaintext"] == false);
+        if has_tls && self.0.is_empty() && plan.options.ca.is_none() {
+            let text = "TLS: the cluster has a new CA. To keep yours, add --ca-key";
+            plan.report.add(Different, text);
+        }
+        let mut without_sni = None;
+        for Certificate { facts, data, mut names } in self.0 {
             let data = data.iter().map(|(key, value)| (key.as_str(), value.clone()));
             let name = plan.add_secret(&format!("server-{}", facts.serial_number), data);
-            plan.push_spec("tls.serverCertificates", json!({"secretRef": {"name": name}}));
+            if names.iter().any(|it| facts.names.contains(it)) {
+                plan.push_spec("tls.serverCertificates", json!({"secretRef": {"name": name}}));
+                names.clear();
+            }
+            names.push(String::new());
+            without_sni.get_or_insert(json!({"secretRef": {"name": name}, "serverNames": names}));
         }
+        without_sni.into_iter().for_each(|entry| plan.push_spec("tls.serverCertificates", entry));
     }
 }

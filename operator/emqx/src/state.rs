@@ -77,10 +77,6 @@ pub(crate) fn import_state(source: &Source<'_>, plan: &mut Plan<'_>) -> Result<(
         let text = "These tables of the export are not read. They may have dashboard accounts, or SCRAM, PSK or namespaced users";
         plan.report.entry_for(Unsupported, text, name);
     }
-    plan.report.add(
-        Different,
-        "Sessions and their queues are not imported. Let consumers drain them before they move",
-    );
     let now = plan.options.now;
     for (row, at) in
         [source.exported_rows("emqx_banned")?, source.exported_rows("emqx_banned_rules")?].concat()

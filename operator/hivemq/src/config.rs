@@ -2,10 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use operator_migration::Difference::{Different, Unsupported, Wider};
-use operator_migration::{
-    ClientCertificates, Error, Listener, NodeValue, Plan, QOS0_ADVICE, Setting,
-};
+use operator_migration::Difference::{Different, LostAccess, Unsupported, Wider};
+use operator_migration::tls::LOST_CERTIFICATE;
+use operator_migration::{ClientCertificates, Error, Listener, NodeValue, Plan, Setting};
 use serde_json::{Value, json};
 
 /// HiveMQ's listener elements, with Dunlin's protocol.
@@ -33,6 +32,14 @@ const OPERATIONAL: [&str; 7] = [
     "health-api",
     "license",
 ];
+
+const KEYSTORE_ADVICE: &str = "Java keystores are not read. For each, run \
+    `keytool -importkeystore -srckeystore KEYSTORE -destkeystore server.p12 -deststoretype PKCS12`, \
+    `openssl pkcs12 -in server.p12 -nokeys -out tls.crt`, \
+    `openssl pkcs12 -in server.p12 -nocerts -nodes -out tls.key`, \
+    `kubectl create secret tls server --cert tls.crt --key tls.key` and \
+    `kubectl label secret server mqtt.dunlin.io/watch=true`. Then set spec.tls.serverCertificates to \
+    `[{secretRef: {name: server}, serverNames: [HOST, \"\"]}]`, where HOST is the certificate's DNS name";
 
 /// Each listener's element name, protocol and settings.
 fn listeners<'a>(config: &Setting<'a>) -> Vec<(&'static str, &'static str, Setting<'a>)> {
@@ -135,8 +142,11 @@ fn client_authentication(tls: &Setting<'_>) -> Result<&'static str, Error> {
 }
 
 fn report_tls(tls: &Setting<'_>, plan: &mut Plan<'_>) -> Result<(), Error> {
-    let text = "Java keystores are not read. Convert one with `keytool -importkeystore -deststoretype PKCS12` and `openssl pkcs12 -nodes`, and add it to spec.tls.serverCertificates";
-    plan.report_unused(Unsupported, text, &tls.get("keystore"));
+    let keystore = tls.get("keystore");
+    plan.report_unused(Unsupported, KEYSTORE_ADVICE, &keystore);
+    if keystore.is_set() {
+        plan.report.entry_for(LostAccess, LOST_CERTIFICATE, keystore.describe());
+    }
     let text = "These listeners accept only client certificates of the cluster's CA. Export your CA from the truststore, and add --ca-certificate and --ca-key";
     let (kind, advice) = match plan.options.ca {
         Some(_) => (
@@ -181,7 +191,6 @@ fn add_limits(config: &Setting<'_>, plan: &mut Plan<'_>) -> Result<(), Error> {
     if strategy.text_or("discard")? != "discard" {
         plan.report_drops_oldest(&strategy);
     }
-    plan.report.add(Different, QOS0_ADVICE);
     let seconds =
         |path| Ok::<_, Error>(mqtt.get(path).number()?.filter(|it| *it < u32::MAX.into()));
     plan.set_spec(

@@ -185,12 +185,8 @@ pub fn import(input: &Input<'_>, options: Options<'_>) -> Result<Imported, Error
     extensions::report_omitted(input, &mut plan);
     data_hub::import_policies(input, &mut plan)?;
     report_declared_shares(input, &mut plan);
-    plan.report.add(
-        Different,
-        "Sessions, queues and retained messages are not imported. Let consumers drain their queues, and copy retained messages through a bridge",
-    );
     [config, credentials, extension]
         .iter()
         .try_for_each(|file| plan.report_remaining(&file.root()))?;
-    plan.finish()
+    plan.finish("hivemq.md")
 }

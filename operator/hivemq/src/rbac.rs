@@ -3,6 +3,8 @@
 use std::collections::BTreeSet;
 
 use broker_policy::PasswordHash;
+use indexmap::IndexMap;
+use mqtt_protocol::topic::validate_filter;
 use operator_api::latest::AclConditions;
 use operator_core::policy::check_topic;
 use operator_migration::Difference::{Different, LostAccess, Unsupported};
@@ -38,16 +40,20 @@ pub(crate) fn import_rbac(
         "Edit the MqttUsers instead: the change applies at once",
         &extension.get("credentials-reload-interval"),
     );
+    let roles = read_roles(credentials)?;
     for user in credentials.get("users.user").items() {
         let (name, text) = (user.required_text("name")?, user.required_text("password")?);
-        let roles = user.get("roles.id").items();
-        let groups = roles
+        let ids = user.get("roles.id").items();
+        let groups = ids
             .iter()
             .map(|id| id.text_or("").map(object_name))
             .collect::<Result<BTreeSet<_>, _>>()?;
         let password = match is_plain {
             _ if groups.len() > GROUPS_MAX => {
                 Err(format!("an MqttUser has at most {GROUPS_MAX} groups"))
+            }
+            _ if groups.iter().any(|it| roles.get(it).is_some_and(Option::is_none)) => {
+                Err("HiveMQ rejects its login, because one of its roles has an invalid topic or shared-group".to_owned())
             }
             true => Ok(Password::Plain(text.into())),
             false => parse_password_hash(text),
@@ -63,35 +69,46 @@ pub(crate) fn import_rbac(
         );
     }
     plan.deny_dead_letters(&[]);
-    let text = "A client ID with + or # can connect, but matches no permission with ${{clientid}}";
-    plan.report.add(Different, text);
     let text = "HiveMQ keeps its earlier users if credentials.xml has a mistake, such as an unknown role. Check its log";
     plan.report.add(Different, text);
-    let mut ids = BTreeSet::new();
-    for role in credentials.get("roles.role").items() {
-        let id = role.required_text("id")?;
-        if !ids.insert(id.to_owned()) {
-            return Err(role
-                .get("id")
-                .error("is also an earlier role's, so HiveMQ rejects this file: remove one"));
-        }
-        let group = object_name(id);
-        for permission in role.get("permissions.permission").items() {
+    for (group, permissions) in roles {
+        for permission in permissions.into_iter().flatten() {
             add_permission(&group, &permission, plan)?;
         }
     }
     Ok(())
 }
 
+/// The permissions of each role's group; `None` if one of them is invalid.
+fn read_roles<'a>(
+    credentials: &Setting<'a>,
+) -> Result<IndexMap<String, Option<Vec<Setting<'a>>>>, Error> {
+    let mut roles = IndexMap::new();
+    for role in credentials.get("roles.role").items() {
+        let (permissions, mut is_valid) = (role.get("permissions.permission").items(), true);
+        for permission in &permissions {
+            let topic = permission.required_text("topic")?;
+            let share_name = permission.get("shared-group").text_or("#")?;
+            is_valid &= validate_filter(topic).is_ok()
+                && !topic.starts_with("$share/")
+                && (share_name == "#" || !share_name.contains(['/', '+', '#']));
+        }
+        let group = object_name(role.required_text("id")?);
+        if roles.insert(group, is_valid.then_some(permissions)).is_some() {
+            let advice = "is also an earlier role's, so HiveMQ rejects this file: remove one";
+            return Err(role.get("id").error(advice));
+        }
+    }
+    Ok(roles)
+}
+
 /// The actions that a permission grants, each with its conditions.
 fn granted_actions(permission: &Setting<'_>) -> Result<Vec<(Action, AclConditions)>, Error> {
-    let parse = |text: &str| {
-        [("publish", [true, false]), ("subscribe", [false, true]), ("all", [true; 2])]
-            .into_iter()
-            .find(|(own, _)| *own == text)
-    };
-    let activity = permission.get("activity").parse_with("PUBLISH, SUBSCRIBE or ALL", parse)?;
-    let [publishes, subscribes] = activity.map_or([true; 2], |(_, both)| both);
+    let activity = permission.get("activity").one_of(&["ALL", "PUBLISH", "SUBSCRIBE"])?;
+    // HiveMQ lets no client publish to a topic that starts with `$`.
+    let topic = permission.required_text("topic")?;
+    let publishes =
+        activity != "SUBSCRIBE" && (!topic.starts_with('$') || topic.starts_with("${{"));
     let levels = permission
         .get("qos")
         .one_of(&["ALL", "ZERO", "ONE", "TWO", "ZERO_ONE", "ZERO_TWO", "ONE_TWO"])?;
@@ -110,10 +127,9 @@ fn granted_actions(permission: &Setting<'_>) -> Result<Vec<(Action, AclCondition
         ("NOT_SHARED", _) => vec![with(None, Some(false), None)],
         ("ALL", "#") => vec![with(None, None, None)],
         (_, "#") => vec![with(None, Some(true), None)],
-        // A share name restricts only shared subscriptions. No client can use an invalid one.
+        // A share name restricts only shared subscriptions.
         (_, name) => {
-            let is_valid = (1..=256).contains(&name.len())
-                && !name.contains(|c: char| "/+#".contains(c) || c.is_control());
+            let is_valid = (1..=256).contains(&name.len()) && !name.contains(char::is_control);
             let unshared = (sharing == "ALL").then(|| with(None, Some(false), None));
             unshared.into_iter().chain(is_valid.then(|| with(None, None, Some(name)))).collect()
         }
@@ -124,7 +140,7 @@ fn granted_actions(permission: &Setting<'_>) -> Result<Vec<(Action, AclCondition
     );
     let subscriptions = subscriptions
         .into_iter()
-        .filter(|_| subscribes)
+        .filter(|_| activity != "PUBLISH")
         .map(|it| (RuleTopic::Subscribe as Action, it));
     Ok(publishes.then_some(publish).into_iter().chain(subscriptions).collect())
 }

@@ -23,7 +23,7 @@ pub use names::object_name;
 pub use placeholders::{is_secret_reference, is_variable};
 pub use plan::{
     AclRule, Audience, ClientCertificates, EXPANSION_ADVICE, Imported, Listener, Options, Password,
-    Plan, QOS0_ADVICE, RuleTopic, Selector, User, expand_username,
+    Plan, RuleTopic, Selector, User, expand_username,
 };
 pub use report::{Difference, Report};
 pub use settings::{DEPTH_MAX, EXPANSION_BYTES_MAX, Node, NodeValue, Setting};

@@ -11,6 +11,9 @@ use crate::{Error, Manifests, Report};
 /// Maximum number of entries in `spec.tls.subjectAltNames`.
 const NAMES_MAX: usize = 64;
 
+/// What the report says if a server certificate is not imported.
+pub const LOST_CERTIFICATE: &str = "These server certificates are omitted. Clients that verify them cannot connect until you add them, or your CA with --ca-key. See Unsupported";
+
 /// Makes the cluster issue its certificates under an existing CA.
 ///
 /// # Errors

@@ -9,7 +9,7 @@ use mqtt_client::ProtocolVersion::V311;
 use mqtt_client::{Ack, BlockingConnection, Options, Packet, PacketId, QoS, Session, request};
 use serde_json::{Value, json};
 use test_kit::{DEADLINE, Process};
-use test_servers::Web;
+use test_servers::{DATABASE, MariaDb, PASSWORD, Postgres, USER, Web};
 
 use super::emqx_archive::{archive, table};
 use super::migration::Directory;
@@ -172,6 +172,60 @@ fn the_http_services_of_emqx_decide_who_connects_and_publishes() {
     assert_eq!(*requests.lock().unwrap(), expected);
     assert!(!broker.may_publish("pump:no", "open"));
     assert!(!broker.may_publish(r#"pump:p"w"#, "closed"));
+}
+
+/// Users with the password `pw`, and their rules.
+const SQL_TABLES: &str = "
+    CREATE TABLE logins (username text, password_hash text, salt text, is_superuser int);
+    INSERT INTO logins VALUES ('pump', '7415544fbd28de4c416c900af45462c9', '4f1c', 0),
+      ('guest', '7415544fbd28de4c416c900af45462c9', '4f1c', 0),
+      ('root', '7415544fbd28de4c416c900af45462c9', '4f1c', 1);
+    CREATE TABLE rules (id int, ipaddress text, username text, action text, permission text,
+      topic text, qos smallint, retain smallint);
+    INSERT INTO rules VALUES (4, '', 'pump', 'all', 'allow', 'plant/${username}/#', NULL, NULL),
+      (1, '', 'pump', 'publish', 'deny', 'plant/pump/closed', NULL, NULL),
+      (2, '', 'pump', 'publish', 'deny', 'plant/pump/live', NULL, 1),
+      (3, '', 'pump', 'publish', 'deny', 'plant/pump/lossy', 1, NULL),
+      (5, '', 'root', 'all', 'deny', '#', NULL, NULL);";
+
+fn assert_sql_rules_apply_in_order(backend: &str, address: &str) {
+    let server = format!(
+        r#"server = "{address}", database = {DATABASE}, username = {USER}, password = {PASSWORD}"#
+    );
+    let conf = format!(
+        r#"authentication {{backend = {backend}, {server}
+            password_hash_algorithm {{name = md5, salt_position = suffix}}
+            query = "SELECT * FROM logins WHERE username = ${{username}}"}}
+        authorization {{no_match = deny, deny_action = disconnect, sources = [{{type = {backend}, {server}
+            query = "SELECT * FROM rules WHERE ipaddress = ${{username}} OR username = ${{username}} ORDER BY id"}}]}}"#
+    );
+    let Some((_env, broker)) = Broker::imported(&[("emqx.conf", &conf)]) else { return };
+    for (login, topic, expected) in [
+        ("pump:pw", "plant/pump/live", true),
+        ("pump:pw", "plant/pump/closed", false),
+        ("pump:pw", "plant/pump/lossy", false),
+        ("pump:pw", "plant/valve/live", false),
+        ("guest:pw", "plant/guest/live", false),
+        ("root:pw", "plant/pump/closed", true),
+    ] {
+        assert_eq!(broker.may_publish(login, topic), expected, "{login} {topic}");
+    }
+    let retained = broker.client("mosquitto_pub", "pump:pw", "plant/pump/live", &["-n", "-r"]);
+    assert!(!retained.status.success());
+}
+
+#[test]
+fn the_rules_of_a_postgresql_authorizer_apply_in_order() {
+    let Some(database) = Postgres::start() else { return };
+    database.sql(SQL_TABLES);
+    assert_sql_rules_apply_in_order("postgresql", &database.server.address());
+}
+
+#[test]
+fn the_rules_of_a_mysql_authorizer_apply_in_order() {
+    let Some(database) = MariaDb::start() else { return };
+    database.sql(SQL_TABLES);
+    assert_sql_rules_apply_in_order("mysql", &database.server.address());
 }
 
 #[test]

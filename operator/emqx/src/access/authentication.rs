@@ -2,7 +2,7 @@
 
 use broker_config::TemplatePurpose;
 use data_encoding::BASE64;
-use operator_migration::Difference::{Different, Unsupported, Wider};
+use operator_migration::Difference::{Different, LostAccess, Unsupported, Wider};
 use operator_migration::{Error, Plan, Setting, is_variable};
 use serde_json::{Value, json};
 
@@ -74,7 +74,7 @@ pub(super) fn import_authentication(
         let remote = Remote { source, setting, name: &name };
         let provider = translate_provider(&remote, [mechanism, backend], listeners, plan)?;
         // Dunlin passes on a token of another issuer, where EMQX rejects it.
-        let passes_on = |it: &Value| it["jwt"]["issuer"].is_string();
+        let passes_on = |it: &Value| it["jwt"]["issuer"].as_str().is_some_and(|it| it != "*");
         lacks_earlier |= can_reject && provider.as_ref().ok().is_none_or(passes_on);
         add_provider(provider, &name, setting, listeners, plan);
     }
@@ -157,6 +157,7 @@ fn add_provider(
         Err(advice) => {
             let text = "These authenticators are omitted, so their clients cannot connect";
             plan.remark(Unsupported, &format!("{text}. {advice}"), setting);
+            plan.report.entry_for(LostAccess, text, setting.describe());
         }
     }
 }
@@ -280,7 +281,7 @@ fn jwt_provider(remote: &Remote<'_>, plan: &mut Plan<'_>) -> Result<Provider, Er
     }
     let text = "A token's is_superuser is ignored: grant those users an MqttAcl. A token with an invalid signature is rejected, and not passed to later authenticators";
     plan.report.entry_for(Different, text, setting.describe());
-    if !jwt["audience"].is_null() {
+    if jwt["audience"].as_str().is_some_and(|it| it != "*") {
         let text = "An access token without aud is accepted if its client_id is the audience";
         plan.report.entry_for(Different, text, setting.describe());
     }
@@ -301,10 +302,12 @@ fn add_jwt_keys(
 ) -> Result<Result<(), &'static str>, Error> {
     let setting = remote.setting;
     if setting.get("use_jwks").flag(false)? {
-        if jwt["issuer"].is_null() || jwt["audience"].is_null() {
-            return Ok(Err(
-                "Keys from a JWKS URL need an issuer and an audience: add iss and aud to verify_claims",
-            ));
+        for field in ["issuer", "audience"] {
+            if jwt[field].is_null() {
+                jwt[field] = json!("*");
+                let text = "As in EMQX, these also accept tokens that the same keys sign for other applications. Replace * in issuer and audience";
+                plan.report.entry_for(Different, text, setting.describe());
+            }
         }
         let url = setting.required_text("endpoint")?;
         if http::has_userinfo(url) {

@@ -10,7 +10,7 @@ use serde_json::json;
 use super::acl_rule::{Rule, parse_file};
 use super::acl_subject::RuleSubject;
 use super::acl_translation::{self, Clients};
-use super::providers::{has_login_acls, has_provider};
+use super::providers::{has_acl_query, has_login_acls, has_provider};
 use super::{acl_files, database, http, is_acl_file};
 use crate::config::container_path;
 use crate::erlang::Term;
@@ -19,6 +19,7 @@ use crate::units::duration_millis;
 use crate::{Source, is_enabled, report_disabled};
 
 const REDIS_COMES_FIRST: &str = "Dunlin applies the mqtt_acl: hashes, even where an earlier authoriser denies. Delete the hashes, and write MqttAcls";
+const NEVER_REACHED: &str = "Omitted, because an earlier rule decides everything";
 const DEFAULT_FILE: &str = "${EMQX_ETC_DIR}/acl.conf";
 /// What the `acl.conf` of a new installation means for clients on other hosts.
 const DEFAULT_RULES: &str = r##"{allow, {user, "dashboard"}, subscribe, ["$SYS/#"]}.
@@ -151,7 +152,7 @@ fn authorizer_steps<'a>(
                 continue;
             }
             "postgresql" | "mysql" => Err(
-                "Return the rules as JSON in the column acl of the identity provider's query, and add it to emqxFields",
+                "One can become the aclQuery of the only authenticator, if both use the same database and select by ${username} alone. Otherwise, write MqttAcls",
             ),
             "redis" => Err(
                 "A Redis identity provider reads the mqtt_acl: hash beside each mqtt_user: hash",
@@ -241,30 +242,10 @@ fn add_privileges(
     }
 }
 
-/// EMQX has no such topics, so no rule is meant to allow them, and none denies them.
-fn deny_presence(plan: &mut Plan<'_>) {
-    let topics = vec![RuleTopic::Receive("$events/presence/+".to_owned())];
-    let audience = [Audience::Users, Audience::External].into();
-    plan.add_rule(AclRule { allows: false, audience, topics });
-    let text = "Dunlin publishes each client's state on $events/presence/ID, so an MqttAcl hides those topics. To use them, remove that rule";
-    plan.report.add(Different, text);
-}
-
-/// EMQX needs a rule for `$delayed/…`, whereas Dunlin authorises the topic after the prefix.
-fn deny_delayed(plan: &mut Plan<'_>) {
-    let (audience, topic) = ([Audience::Users, Audience::External].into(), "$delayed/#".to_owned());
-    plan.add_rule(AclRule { allows: false, audience, topics: vec![RuleTopic::Publish(topic)] });
-    let text = "A delayed message needs Allow rules for both $delayed/SECONDS/TOPIC and TOPIC";
-    plan.report.add(Different, text);
-}
-
 fn dollar_levels(steps: &[Step<'_>]) -> BTreeSet<String> {
-    let allowed = steps.iter().filter_map(|step| {
-        if let Step::Rule(Rule { allows: true, topics, .. }) = step {
-            topics.as_ref()
-        } else {
-            None
-        }
+    let allowed = steps.iter().filter_map(|step| match step {
+        Step::Rule(Rule { allows: true, topics, .. }) => topics.as_ref(),
+        _ => None,
     });
     let levels = allowed.flatten().filter_map(|topic| topic.text.split('/').next());
     let is_plain = |level: &&str| {
@@ -310,12 +291,8 @@ impl Chain {
             && has_provider(plan, "redis")
     }
 
-    const fn allows_by_default(&self) -> bool {
-        self.may_default && !self.denies_any_root
-    }
-
     fn allow_unmatched(&self, at: &Location, plan: &mut Plan<'_>) {
-        if self.allows_by_default() {
+        if self.may_default && !self.denies_any_root {
             return plan.set_spec(
                 "policy.defaultAccess",
                 json!({"publish": "Allow", "subscribe": "Allow"}),
@@ -338,12 +315,13 @@ impl Chain {
         if allows_rest {
             self.allow_unmatched(&Location::of_file(&section.get("no_match").describe()), plan);
         }
-        if self.has_rules && !(allows_rest && self.allows_by_default()) {
+        if self.has_rules && !(allows_rest && self.may_default && !self.denies_any_root) {
             let text = "Topics that start with $, such as $thing/up, need their own Allow rules, even with {allow, all} or no_match = allow";
             plan.report.add(Different, text);
         }
         if self.has_rules && !(allows_rest && self.may_default) {
-            deny_delayed(plan);
+            // EMQX needs a rule for `$delayed/…`, whereas Dunlin authorises the topic after the prefix.
+            plan.deny_everyone(RuleTopic::Publish("$delayed/#".to_owned()));
         } else if has_login_acls(plan) {
             let text = "A per-login ACL that allows a topic also allows delayed messages to it. To prevent that, deny $delayed/# in an MqttAcl";
             plan.report.add(Different, text);
@@ -369,7 +347,10 @@ impl Chain {
         has_users: bool,
         plan: &mut Plan<'_>,
     ) -> Result<(), Error> {
-        let is_usable = self.clients.has_external && !self.has_service && self.clients.grants[1];
+        let is_usable = self.clients.has_external
+            && !self.has_service
+            && self.clients.grants[1]
+            && !has_acl_query(plan);
         if !is_usable || !add_http_authorizer(source, setting, !self.has_rules, plan)? {
             let text = "These HTTP authorisers are omitted. One service can authorise the users of identity providers, with the placeholders that Dunlin has";
             plan.remark(Unsupported, text, setting);
@@ -414,7 +395,8 @@ pub(super) fn import_authorization(
     };
     add_privileges(superusers, publishers, &clients, plan);
     plan.deny_dead_letters(superusers);
-    deny_presence(plan);
+    // EMQX has no such topics, so no rule is meant to allow them, and none denies them.
+    plan.deny_everyone(RuleTopic::Receive("$events/presence/+".to_owned()));
     let mut chain = Chain {
         clients,
         may_default: true,
@@ -442,16 +424,10 @@ fn translate_steps(
             Step::Unknown(setting, _) if chain.is_overridden_by(setting, is_over, plan) => {
                 plan.remark(Wider, REDIS_COMES_FIRST, setting);
             }
-            Step::Rule(rule) if is_over => plan.report_line(
-                Translated,
-                "Omitted, because an earlier rule decides everything",
-                &rule.at,
-            ),
-            Step::Service(setting) | Step::Unknown(setting, _) if is_over => plan.remark(
-                Translated,
-                "Omitted, because an earlier rule decides everything",
-                setting,
-            ),
+            Step::Rule(rule) if is_over => plan.report_line(Translated, NEVER_REACHED, &rule.at),
+            Step::Service(setting) | Step::Unknown(setting, _) if is_over => {
+                plan.remark(Translated, NEVER_REACHED, setting);
+            }
             Step::Rule(rule) if rule.is_catch_all() => {
                 allows_rest = Some(rule.allows);
                 plan.report_line(Translated, "ACL rules", &rule.at);

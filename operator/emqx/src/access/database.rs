@@ -1,6 +1,6 @@
-//! Translates the PostgreSQL, MySQL and Redis authenticators.
+//! Translates the PostgreSQL, MySQL and Redis authenticators, and the SQL authorisers.
 
-use operator_migration::Difference::{Different, Unsupported, Wider};
+use operator_migration::Difference::{Different, LostAccess, Unsupported, Wider};
 use operator_migration::{Error, Password, Plan, Setting};
 use serde_json::json;
 
@@ -23,25 +23,17 @@ pub(super) fn database_provider(
         Scheme::Plain(_) => return Ok(Err("Hash the passwords in the database")),
         Scheme::Bcrypt => None,
         Scheme::Hex(scheme, is_weak) => {
+            let algorithm = setting.get("password_hash_algorithm");
             if is_weak {
-                plan.remark(
-                    Different,
-                    Password::WEAK_ADVICE,
-                    &setting.get("password_hash_algorithm"),
-                );
+                plan.remark(Different, Password::WEAK_ADVICE, &algorithm);
             }
             Some(scheme)
         }
     };
-    let (key, parameter) = match backend {
-        "redis" => ("cmd", "{username}"),
-        "mysql" => ("query", "?"),
-        _ => ("query", "$1"),
-    };
-    let query = with_parameter(setting.required_text(key)?, parameter);
-    if query.contains("${") || !query.contains(parameter) {
+    let key = if backend == "redis" { "cmd" } else { "query" };
+    let Some(query) = with_parameter(setting.required_text(key)?, backend) else {
         return Ok(Err("Select the user by ${username} alone"));
-    }
+    };
     let mut names = Vec::from(FIELDS);
     let mut fields;
     if backend == "redis" {
@@ -59,6 +51,11 @@ pub(super) fn database_provider(
         }
     } else {
         fields = remote.sql_connection(plan)?;
+        if !setting.get("password").is_set() {
+            let text =
+                "The cluster does not start until the Secrets of these databases have a password";
+            plan.report.entry_for(LostAccess, text, setting.describe());
+        }
         (fields["query"], fields["firstRow"]) = (json!(query), json!(true));
     }
     if query.contains("clientid_override") {
@@ -69,23 +66,32 @@ pub(super) fn database_provider(
     Ok(Ok(json!({backend: fields, "hashScheme": scheme, "emqxFields": names, "cache": "0s"})))
 }
 
-fn with_parameter(query: &str, parameter: &str) -> String {
+/// The query in the provider's syntax, if it selects by the username alone.
+fn with_parameter(query: &str, backend: &str) -> Option<String> {
+    let parameter = match backend {
+        "redis" => "{username}",
+        "mysql" => "?",
+        _ => "$1",
+    };
     let query =
         query.replace("'${username}'", "${username}").replace("\"${username}\"", "${username}");
-    query.trim().trim_end_matches(';').replace("${username}", parameter)
+    let query = query.trim().trim_end_matches(';').replace("${username}", parameter);
+    Some(query).filter(|it| it.contains(parameter) && !it.contains("${"))
 }
 
-/// Makes the only identity provider return the rows of a PostgreSQL authoriser as each login's ACL.
-/// Returns whether that is possible. MySQL does not keep the order of aggregated rows.
+/// Makes an authoriser's query the `aclQuery` of the only identity provider, which must use the same
+/// database. Returns whether that is possible.
 pub(super) fn add_authorizer(
     source: &Source<'_>,
     setting: &Setting<'_>,
     plan: &mut Plan<'_>,
 ) -> Result<bool, Error> {
-    if setting.get("type").text().ok().flatten() != Some("postgresql") {
+    let Some(backend @ ("postgresql" | "mysql")) = setting.get("type").text().ok().flatten() else {
         return Ok(false);
-    }
-    let rules = with_parameter(setting.required_text("query")?, "$1");
+    };
+    // Without the column `permission`, each row would grant its topic.
+    let rules = with_parameter(setting.required_text("query")?, backend)
+        .filter(|it| it.contains("permission") || it.contains('*'));
     let is_same = |other: &Setting<'_>| {
         ["server", "database", "username"]
             .iter()
@@ -95,23 +101,11 @@ pub(super) fn add_authorizer(
     let Some([provider]) = plan.spec["authentication"].as_array_mut().map(Vec::as_mut_slice) else {
         return Ok(false);
     };
-    let Some(login) = provider["postgresql"]["query"].as_str() else { return Ok(false) };
-    if rules.contains("${")
-        || login.contains(" AS acl FROM ")
-        || authenticators.len() != 1
-        || !is_same(&authenticators[0])
-    {
+    let is_free = provider[backend].is_object() && provider[backend]["aclQuery"].is_null();
+    if rules.is_none() || !is_free || authenticators.len() != 1 || !is_same(&authenticators[0]) {
         return Ok(false);
     }
-    // EMQX ignores other columns, such as those of `SELECT *`.
-    let fields = ["permission", "action", "topic", "qos", "retain"]
-        .map(|it| format!("'{it}', to_json(rule)->'{it}'"))
-        .join(", ");
-    let query = format!(
-        "SELECT login.*, (SELECT json_agg(json_build_object({fields}))::text FROM ({rules}\n) rule) AS acl FROM ({login}\n) login"
-    );
-    provider["postgresql"]["query"] = query.into();
-    provider["emqxFields"].as_array_mut().into_iter().for_each(|names| names.push("acl".into()));
+    provider[backend]["aclQuery"] = json!(rules);
     let text = "The rules of these authorisers are read with each login and revalidation, not for each topic. Their Deny rules come first, and their Allow rules last";
     plan.remark(Different, text, setting);
     Ok(true)

@@ -13,7 +13,7 @@ mod providers;
 mod user_file;
 mod users;
 
-use operator_migration::Difference::{Different, Wider};
+use operator_migration::Difference::{Different, LostAccess, Wider};
 use operator_migration::{Error, Plan};
 
 pub(crate) use providers::report_username_rules;
@@ -50,6 +50,9 @@ pub(crate) fn import_access(
             if plan.spec["authentication"].is_null() && !plan.accepts(users::OTHERS_CLIENT_ID) =>
         {
             plan.remark(Different, "Dunlin does not replace client IDs, so each user must send its username as its client ID. Set clientIDs on each MqttUser that you add. To allow any, add --accept-wider", &setting);
+            let text =
+                "Clients whose client ID is not their username cannot connect. See Different";
+            plan.report.entry_for(LostAccess, text, setting.describe());
         }
         Some((setting, _)) => plan.remark(Wider, users::OTHERS_CLIENT_ID, &setting),
         None => {}

@@ -12,14 +12,15 @@ pub(super) fn has_provider(plan: &Plan<'_>, kind: &str) -> bool {
     planned_providers(plan).any(|it| it[kind].is_object())
 }
 
+/// Whether a provider has taken over a SQL authoriser.
+pub(super) fn has_acl_query(plan: &Plan<'_>) -> bool {
+    planned_providers(plan)
+        .any(|it| ["postgresql", "mysql"].iter().any(|kind| it[kind]["aclQuery"].is_string()))
+}
+
 /// Whether a login can bring its own ACL, which EMQX checks before every authoriser.
 pub(super) fn has_login_acls(plan: &Plan<'_>) -> bool {
-    let reads_acl = |it: &Value| {
-        it["postgresql"]["query"].as_str().is_some_and(|it| it.contains(" AS acl FROM "))
-    };
-    has_provider(plan, "jwt")
-        || has_provider(plan, "httpTemplate")
-        || planned_providers(plan).any(reads_acl)
+    has_provider(plan, "jwt") || has_provider(plan, "httpTemplate") || has_acl_query(plan)
 }
 
 /// Whether every provider reads the client attributes that its authenticator gives EMQX.

@@ -294,6 +294,7 @@ fn a_token_is_verified_with_the_same_keys_or_its_authenticator_is_omitted() {
     for (settings, field) in [
         (jwks("https://id/keys"), Some("jwksURL")),
         ("algorithm = public-key, public_key = key.pem".to_owned(), Some("jwksSecretRef")),
+        (r#"use_jwks = true, endpoint = "https://id/keys""#.to_owned(), Some("jwksURL")),
         (jwks("https://me:pw@id/keys"), None),
         ("secret = s, acl_claim_name = rules".to_owned(), None),
     ] {

@@ -24,7 +24,7 @@ fn emqx_defaults_are_carried_over_or_reported() {
     assert_fields(&spec(&there), &expected);
     let ports = there.manifests.cluster.spec.listeners.iter().map(|it| it.port);
     assert_eq!(Vec::from_iter(ports), [1883, 8883, 8083, 8084]);
-    assert_says(&there, Different, &["mqtt.mqueue_store_qos0", "mqtt.max_mqueue_len"]);
+    assert_says(&there, Different, &["docs/migrate/emqx.md#defaults"]);
 }
 
 #[test]

@@ -25,20 +25,29 @@ fn a_database_keeps_its_query_and_its_hash_scheme() {
 }
 
 #[test]
-fn the_login_query_also_returns_the_rows_of_a_postgresql_authorizer() {
+fn a_sql_authorizer_becomes_the_acl_query_of_the_authenticator_with_its_database() {
     let conf = r#"authentication {
         mechanism = password_based, backend = postgresql, server = db, database = mqtt
         query = "SELECT password_hash FROM users WHERE name = ${username}"
     }
-    authorization {no_match = deny, sources = [{type = postgresql, server = db, database = mqtt
-        query = "SELECT action, permission, topic FROM acl WHERE name = ${username}"}]}"#;
-    let provider = &spec(&imported(&[("emqx.conf", conf)]))["authentication"][0];
-    let query = provider["postgresql"]["query"].as_str().unwrap();
-    assert!(
-        query.contains("topic FROM acl WHERE name = $1") && query.contains("AS acl"),
-        "{query}"
-    );
-    assert!(provider["emqxFields"].as_array().unwrap().contains(&"acl".into()));
+    authorization {no_match = deny, sources = [{type = postgresql, database = mqtt, server = db
+        query = "SELECT action, permission, topic FROM acl WHERE owner = ${username}"}]}"#;
+    for (backend, parameter) in [("postgresql", "$1"), ("mysql", "?")] {
+        let import = |old, new| {
+            let conf = conf.replace("postgresql", backend).replace(old, new);
+            spec(&imported(&[("emqx.conf", &conf)]))["authentication"][0][backend]["aclQuery"]
+                .take()
+        };
+        let query = format!("SELECT action, permission, topic FROM acl WHERE owner = {parameter}");
+        assert_eq!(import("", ""), query);
+        for (old, new) in [
+            ("mqtt, server = db", "mqtt, server = other"),
+            ("owner = ${username}", "owner = ${clientid}"),
+            ("action, permission, topic", "topic"),
+        ] {
+            assert_eq!(import(old, new), Value::Null, "{new}");
+        }
+    }
 }
 
 #[test]

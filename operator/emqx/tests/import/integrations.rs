@@ -226,6 +226,19 @@ fn every_rule_that_reads_dropped_messages_skips_the_rejected_ones() {
 }
 
 #[test]
+fn a_wildcard_that_misses_the_delivery_events_is_reported() {
+    for (sources, expected) in [
+        ("'$events/#'", true),
+        ("'$events/#', '$events/message_delivered', '$events/message_acked'", false),
+        ("'$events/client_connected'", false),
+        ("'#'", false),
+    ] {
+        let report = with_rule(&format!("SELECT * FROM {sources}"), REPUBLISH, "").report.render(9);
+        assert_eq!(report.contains("A wildcard does not select"), expected, "{sources}");
+    }
+}
+
+#[test]
 fn large_event_payloads_and_forwarded_dollar_topics_are_reported() {
     let same = r#"{function = republish, args.topic = "${topic}"}"#;
     let bridge = r#"bridges.mqtt.b {server = "a:1", egress {local.topic = "$aws/#", remote.topic = "${topic}"}}"#;

@@ -160,15 +160,17 @@ fn an_untranslated_feature_that_can_reject_a_client_or_message_stops_the_import(
 }
 
 #[test]
-fn defaults_that_are_not_carried_over_are_reported_as_different() {
-    let defaults = [
-        "mqtt.max_topic_alias",
-        "mqtt.mqueue_store_qos0",
-        "max_retained_messages",
-        "belongs to its username",
-        "A will to a $delayed/ topic",
-    ];
-    assert_says(&imported(&[("emqx.conf", "")]), Different, &defaults);
+fn defaults_that_are_not_carried_over_are_in_the_guide_and_reported_only_if_set() {
+    let guide = include_str!("../../../../docs/migrate/emqx.md");
+    let (_, section) = guide.split_once("\n## Defaults\n").unwrap();
+    let report = imported(&[("emqx.conf", "")]).report.render(9);
+    for subject in
+        ["32 topic", "QoS 0", "million retained", "another username", "$delayed/", "dead-letter/"]
+    {
+        assert!(section.contains(subject) && !report.contains(subject), "{subject}");
+    }
+    let there = imported(&[("emqx.conf", "mqtt {mqueue_store_qos0 = true, max_mqueue_len = 99}")]);
+    assert_says(&there, Different, &["mqtt.mqueue_store_qos0", "mqtt.max_mqueue_len"]);
 }
 
 #[test]
@@ -261,4 +263,21 @@ fn a_changed_limit_is_reported_as_different() {
     }
     let unlimited = "listeners.tcp.default {max_connections = infinity, max_conn_rate = infinity}";
     assert!(!imported(&[("emqx.conf", unlimited)]).report.render(99).contains("Dunlin's range"));
+}
+
+#[test]
+fn the_report_begins_with_the_settings_that_lock_clients_out() {
+    for (conf, item) in [
+        (format!("authentication = [{BUILT_IN}, {{backend = mongodb}}]"), "authentication.2"),
+        (format!("authentication = {BUILT_IN}, mqtt.clientid_override = username"), "_override"),
+        ("listeners.ssl.default.ssl_options.certfile = missing.crt".to_owned(), "certfile"),
+        (
+            r#"authentication {backend = mysql, server = s, database = d, query = "${username}"}"#
+                .to_owned(),
+            "have a password",
+        ),
+    ] {
+        let there = imported(&[("emqx.conf", &conf), ("users.csv", "user_id,password\nann,pw")]);
+        assert_says(&there, Difference::LostAccess, &[item]);
+    }
 }

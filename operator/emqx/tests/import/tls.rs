@@ -204,6 +204,24 @@ fn listeners_share_the_longest_chain_and_a_second_certificate_for_a_name_is_repo
     let entries = &spec(&there)["tls"]["serverCertificates"];
     let chains = entries.as_array().unwrap().iter().map(|it| it["secretRef"]["name"].as_str());
     let chains = chains.map(|name| &there.manifests.secrets[name.unwrap()]["tls.crt"]);
-    assert_eq!(Vec::from_iter(chains), [format!("{server}{own}").as_bytes(), other.as_bytes()]);
+    let first = format!("{server}{own}");
+    assert_eq!(Vec::from_iter(chains), [&first, &other, &first].map(String::as_bytes));
+    assert_eq!(entries[2]["serverNames"], json!([""]));
     assert_says(&there, Difference::Different, &["share a name", "wss.other.ssl_options.certfile"]);
+}
+
+#[test]
+fn a_server_certificate_without_a_dns_name_is_sent_without_sni_and_for_its_common_name() {
+    let conf = "listeners.ssl.default.ssl_options {certfile = a.crt, keyfile = a.key}";
+    for (address, expected) in [(Some("192.0.2.1"), json!([""])), (None, json!(["a.example", ""]))]
+    {
+        let mut parameters =
+            CertificateParams::new(Vec::from_iter(address.map(Into::into))).unwrap();
+        parameters.distinguished_name.push(DnType::CommonName, "a.example");
+        let key = KeyPair::generate().unwrap();
+        let (certificate, key) = (parameters.self_signed(&key).unwrap().pem(), key.serialize_pem());
+        let there = imported(&[("emqx.conf", conf), ("a.crt", &certificate), ("a.key", &key)]);
+        let entries = spec(&there)["tls"]["serverCertificates"].take();
+        assert_eq!((&entries[0]["serverNames"], &entries[1]), (&expected, &Value::Null));
+    }
 }

@@ -418,7 +418,15 @@ fn every_setting_is_listed_and_no_translated_one_is_ignored() {
 fn a_listener_that_was_bound_to_one_address_is_reported_as_different() {
     let there = imported(&[("config.xml", &CONFIG.replace("0.0.0.0", "192.0.2.1"))]);
     assert_says(&there, Different, "config.xml:4 listeners.tcp-listener.bind-address");
-    assert_says(&there, Different, "QoS 0 messages are not queued");
+    assert_says(&there, Different, "docs/migrate/hivemq.md#defaults");
+}
+
+#[test]
+fn a_keystore_is_reported_as_lost_access_with_the_commands_that_convert_it() {
+    let config = CONFIG.replace("<keystore>", "<keystore><path>conf/own.jks</path>");
+    let there = imported(&[("config.xml", &config)]);
+    assert_says(&there, Difference::LostAccess, "listeners.tls-websocket-listener.tls.keystore");
+    assert_says(&there, Unsupported, "keytool -importkeystore -srckeystore KEYSTORE");
 }
 
 #[test]

@@ -111,6 +111,32 @@ fn the_whitespace_around_a_name_password_or_topic_is_part_of_it() {
 }
 
 #[test]
+fn the_members_of_a_role_with_an_invalid_permission_cannot_connect() {
+    for (topic, condition) in [
+        ("b", "<shared-group>g/h</shared-group>"),
+        ("b", "<shared-group>+</shared-group>"),
+        ("b", "<shared-group>g#</shared-group>"),
+        ("b/#/c", ""),
+        ("$share/g/b", ""),
+    ] {
+        let roles = [vec![("a", "ALL", "")], vec![(topic, "PUBLISH", condition)]];
+        let there =
+            imported(&[("credentials.xml", &credentials(HASH, &[vec![0, 1], vec![0]], &roles))]);
+        let exists = ["a", "b"].map(|name| policy(&there).client(name).is_some());
+        assert_eq!(exists, [false, true], "{topic} {condition}");
+        assert_says(&there, Unsupported, "invalid topic or shared-group");
+    }
+}
+
+#[test]
+fn a_permission_for_a_dollar_topic_allows_only_subscriptions() {
+    let text = credentials(HASH, &[vec![0]], &[vec![("$thing/#", "ALL", "")]]);
+    let client = policy(&imported(&[("credentials.xml", &text)])).authorizer(Some("a"), "c");
+    let allowed = [Action::Publish, Action::Subscribe].map(|it| client.allows(it, "$thing/a"));
+    assert_eq!(allowed, [false, true]);
+}
+
+#[test]
 fn two_roles_with_one_id_are_not_merged() {
     let text = credentials(HASH, &[vec![0]], &[vec![("a", "ALL", "")], vec![("#", "ALL", "")]]);
     assert_says(&imported(&[("credentials.xml", &text)]), Different, "Check its log");
@@ -221,7 +247,8 @@ proptest! {
             for (action, topic) in questions.chain(TOPICS.map(|it| (Action::Subscribe, it))) {
                 for share in ["", "$share/g/"].into_iter().filter(|it| it.is_empty() || action == Action::Subscribe) {
                     let own = held.iter().flat_map(|at| &roles[*at]);
-                    let granting = Vec::from_iter(own.filter(|it| allows(**it, [name, id], action, (topic, !share.is_empty()))));
+                    let connects = own.clone().all(|it| !it.0.starts_with("$share/"));
+                    let granting = Vec::from_iter(own.filter(|it| connects && allows(**it, [name, id], action, (topic, !share.is_empty()))));
                     let here = !client.denies(action, &format!("{share}{topic}"), QoS::AtLeastOnce, true);
                     prop_assert!(!granting.is_empty() || !here, "{name} {id} {action:?} {share}{topic}");
                     let is_ordinary = !format!("{name}{id}").contains('/') && !topic.starts_with('$')

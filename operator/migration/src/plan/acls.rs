@@ -139,13 +139,16 @@ impl Plan<'_> {
     /// Hides dead letters from all but these users, since each contains a message whose topic may be
     /// denied. This includes those of rules and bridges that are added later, as for a cut-over.
     pub fn deny_dead_letters(&mut self, superusers: &[String]) {
-        let topics = vec![RuleTopic::Receive("dead-letter/+".to_owned())];
+        let topic = RuleTopic::Receive("dead-letter/+".to_owned());
         let audience = superusers.iter().cloned().map(Audience::User).collect();
-        self.add_rule(AclRule { allows: true, audience, topics: topics.clone() });
+        self.add_rule(AclRule { allows: true, audience, topics: vec![topic.clone()] });
+        self.deny_everyone(topic);
+    }
+
+    /// Adds a Deny rule for all MqttUsers and external users.
+    pub fn deny_everyone(&mut self, topic: RuleTopic) {
         let audience = [Audience::Users, Audience::External].into();
-        self.add_rule(AclRule { allows: false, audience, topics });
-        let text = "Rules and bridges publish failed messages on dead-letter/NAME, so an MqttAcl hides dead-letter/+ from all but superusers, and imported rules skip those topics";
-        self.report.add(Difference::Different, text);
+        self.add_rule(AclRule { allows: false, audience, topics: vec![topic] });
     }
 
     /// An MqttAcl names an MqttUser by its object name, which a later one must therefore have.

@@ -20,11 +20,11 @@ use crate::tls::adopt_ca;
 use crate::{Error, Location, Manifests, write_backup};
 
 impl Plan<'_> {
-    /// Builds the result.
+    /// Builds the result. `guide` is the source's page in `docs/migrate`.
     ///
     /// # Errors
     /// The operator would reject the cluster, or it would allow more than the source.
-    pub fn finish(mut self) -> Result<Imported, Error> {
+    pub fn finish(mut self, guide: &str) -> Result<Imported, Error> {
         let (name, options) = (self.options.name, self.options);
         if self.listeners().is_empty() {
             self.check_wider_access()?;
@@ -71,8 +71,9 @@ impl Plan<'_> {
         self.report_missing_users();
         let policy = Policy::from(compiled.records);
         self.report_lost_access(&policy);
-        let text = "A persistent session belongs to its username and identity provider. A client that returns with another, such as a username with a timestamp, loses its queued messages";
-        self.report.add(Different, text);
+        let text = "All imports differ in some ways. For example, sessions and their queues are not imported";
+        self.report
+            .add(Different, format!("{text}. See docs/migrate/{guide}#defaults in the manual"));
         let Manifests { users, acls, integrations, .. } = &manifests;
         self.report.imported.push(format!(
             "listeners: {}, users: {}, MqttAcls: {}, rules, sinks, bridges and schemas: {}",

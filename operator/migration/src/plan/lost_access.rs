@@ -25,7 +25,7 @@ impl Plan<'_> {
         // These providers can bring their own permissions.
         let has_acls = |it: &serde_json::Value| {
             ["jwt", "httpTemplate", "redis", "authorization"].iter().any(|key| it[key].is_object())
-                || it["emqxFields"].as_array().is_some_and(|all| all.contains(&"acl".into()))
+                || ["postgresql", "mysql"].iter().any(|key| it[key]["aclQuery"].is_string())
         };
         let has_selectors = policy.groups().any(|it| it.name != EVERYONE && it.name.contains('$'));
         let external = providers.iter().filter(|it| !has_acls(it) && !has_selectors).map(|it| {

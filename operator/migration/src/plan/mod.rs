@@ -30,9 +30,6 @@ const PACKET_BYTES_MAX: u64 = 7 << 20;
 /// The lowest `mqtt.client_id_bytes_max`.
 const CLIENT_ID_BYTES_MIN: u64 = 23;
 
-/// What the report says if the source queues QoS 0 messages.
-pub const QOS0_ADVICE: &str = "QoS 0 messages are not queued for an offline session. Publish and subscribe at QoS 1 where that matters";
-
 /// Import options.
 #[derive(Clone, Copy, Default)]
 pub struct Options<'a> {

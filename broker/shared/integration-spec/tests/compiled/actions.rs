@@ -156,6 +156,22 @@ fn a_sample_event_gets_its_client_and_its_payload_overrides_made_up_fields() {
 }
 
 #[test]
+fn a_sample_event_has_the_connection_and_publisher_fields_of_a_live_one() {
+    for (event, field) in [
+        ("client_connected", "sockname"),
+        ("client_connected", "conn_props"),
+        ("message_delivered", "from_clientid"),
+    ] {
+        let sql = format!(r#"SELECT is_null({field}) AS is_missing FROM "$events/{event}""#);
+        let rule = broker_config::RuleSpec { sql, ..Default::default() };
+        let rule = Rule::compile_for_dry_run(&rule, |_| None).unwrap();
+        let sample = broker_sql::Message { topic: &rule.sample_topic(), ..message("{}") };
+        let trial = rule.run_sample(&sample, &Context::default()).unwrap();
+        assert_eq!(trial.rows[0].text, r#"{"is_missing":false}"#, "{field}");
+    }
+}
+
+#[test]
 fn a_kafka_record_gets_one_valid_trace_context() {
     use broker_integration_spec::{KafkaRecord, Request, trace_context};
     let parent = format!("00-{:032x}-{:016x}-01", 1, 2);
