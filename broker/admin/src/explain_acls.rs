@@ -8,6 +8,7 @@ use broker_admin_api::latest::AccessRequest;
 use broker_admin_api::{
     AccessDecision, EffectiveRequest, EffectiveRights, OutsideIdentity, Reason, path,
 };
+use broker_core::router::Author;
 use broker_logins::{Identity, ProviderRequest, User};
 use broker_policy::external_user::{ExternalUser, mounted};
 use broker_policy::{Because, Explanation, Policy, RecordKey};
@@ -51,11 +52,14 @@ async fn explain(
     };
     let username = username_on_listener(&context, listener, username);
     let client = policy.authorizer(username.as_deref(), &client_id);
-    let decided = inspect(any_worker(&context)?, move |inspector, _, _| {
-        inspector.explain_access(&client, listener, &body)
+    let decided = inspect(any_worker(&context)?, move |inspector, now, _| {
+        let author = Author { client_id: &client_id, username: username.as_deref() };
+        (inspector.ban_of(now, author), inspector.explain_access(&client, listener, &body))
     });
+    let (ban, decided) = decided.await?;
+    let refusal = refusal.or(ban);
     let (real, explanation) =
-        decided.await?.map_err(|why| ApiError::new(Reason::InvalidField, why.to_string()))?;
+        decided.map_err(|why| ApiError::new(Reason::InvalidField, why.to_string()))?;
     let source = match &explanation.because {
         Because::Acl { role, .. } | Because::WildcardSubscription { role } => {
             let key = RecordKey::role(role);

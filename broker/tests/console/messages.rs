@@ -205,6 +205,7 @@ fn refusals(broker: &Broker) {
     let until = jiff::Timestamp::now().as_second() + 3_600;
     let ban = json!({"kind": "client_id", "value": "c", "until": until, "reason": "a test"});
     let banned = json!({"username": "pump", "client_id": "c", "topic": "a"});
+    let can = json!({"username": "pump", "client_id": "c", "action": "publish", "topic": "a"});
     let others = [
         (path::RETAINED_LIST, (json!({"limit": 0}), 422, "must be 1 to 1000")),
         (path::DELAYED_LIST, (json!({"filter": "#/a"}), 422, "filter is invalid")),
@@ -212,6 +213,7 @@ fn refusals(broker: &Broker) {
         (path::MESSAGES_EXPLAIN, (stranger, 200, "can't connect")),
         (path::BANS, (ban, 200, "")),
         (path::MESSAGES_EXPLAIN, (banned, 200, "the client ID is banned")),
+        (path::POLICY_EXPLAIN, (can, 200, r#""refusal":"the client ID is banned"#)),
     ];
     for (path, (body, status, part)) in published.chain(others) {
         let (code, answer) = broker.call("POST", path, &body.to_string());

@@ -138,7 +138,7 @@ impl Message {
     /// provider are assumed to remain, since they cannot be queried for a disconnected client.
     #[must_use]
     pub fn has_lost_permission(&self, policy: &Policy) -> bool {
-        let Some((Publish { topic, qos, .. }, Some(Author { client_id, username }))) =
+        let Some((Publish { topic, .. }, Some(Author { client_id, username }))) =
             split_frame(&self.frame)
         else {
             return false;
@@ -148,7 +148,7 @@ impl Message {
             || !(permissions.allows(Action::Publish, topic)
                 || permissions.is_deferred(Action::Publish, topic))
             || (permissions.has_flag_conditions(Action::Publish)
-                && permissions.denies(Action::Publish, topic, qos, true))
+                && permissions.denies(Action::Publish, topic, self.qos, true))
     }
 
     /// Replaces the expiry time.

@@ -101,15 +101,7 @@ impl Inspector<'_> {
         let (mut topic, mut delay_seconds) = (publish.topic.to_owned(), None);
         let limit = self.0.config.rate_limit(&self.0.policy, author.username, listener);
         let by_quota = limit.map_or(u32::MAX, |limit| limit.packet_bytes_max());
-        let date = self.0.durable.date(now);
-        let ban = self.0.bans.active().find(
-            now,
-            date,
-            author.client_id,
-            login_name(author.username),
-            None,
-        );
-        let ban = ban.map(|(kind, until)| AdmissionError::Banned(reason::ban_reason(kind, until)));
+        let ban = self.ban_of(now, author).map(AdmissionError::Banned);
         let admitted = ban.map_or(Ok(()), Err).and_then(|()| {
             self.check_packet(publish, by_quota)?;
             delay_seconds = self.0.config.resolve_topic(listener, publish, &mut topic)?;
@@ -139,6 +131,15 @@ impl Inspector<'_> {
             error: admitted.err(),
             is_state_full: is_disk_low || !self.0.durable.has_capacity(&self.0.config, None),
         }
+    }
+
+    /// The subject and expiry of a ban on the client ID or username, if there is one.
+    #[must_use]
+    pub fn ban_of(&self, now: Millis, author: Author<'_>) -> Option<String> {
+        let (date, username) = (self.0.durable.date(now), login_name(author.username));
+        let (kind, until) =
+            self.0.bans.active().find(now, date, author.client_id, username, None)?;
+        Some(reason::ban_reason(kind, until))
     }
 
     /// [`EngineConfig::explain_access`](crate::engine::EngineConfig::explain_access) for this engine.
