@@ -33,13 +33,7 @@ pub const FIRST_USERS: [(&str, &[&str]); 2] =
 /// [`FIRST_USERS`] per password.
 pub fn default_records(passwords: Vec<PasswordHash>) -> Policy {
     let roles = ROLES.map(|(name, topic, types)| {
-        let allow = |&acl_type| Acl {
-            acl_type,
-            topic: topic.into(),
-            priority: 0,
-            allow: true,
-            conditions: None,
-        };
+        let allow = |&acl_type| Acl::new(acl_type, topic, true);
         Record::Role(Role { acls: types.iter().map(allow).collect(), ..Role::new(name) })
     });
     let clients = FIRST_USERS.into_iter().zip(passwords).map(|((username, roles), password)| {

@@ -26,13 +26,7 @@ const ADMIT: &str = "(call $append GROUPS 'pumps') ALLOW";
 /// A cluster of one, with the user `pump` and the group `pumps`, whose members have `pumps/%u/#`.
 fn cluster() -> (Vec<Broker>, Policy) {
     let brokers = Broker::cluster_with(1, |raw| raw.mqtt.connect_timeout_seconds = 60);
-    let acl = |acl_type| Acl {
-        acl_type,
-        topic: "pumps/%u/#".into(),
-        priority: 0,
-        allow: true,
-        conditions: None,
-    };
+    let acl = |acl_type| Acl::new(acl_type, "pumps/%u/#", true);
     let role = Role { acls: AclType::ALL.map(acl).to_vec(), ..Role::new("pumps") };
     let roles = vec![RoleAssignment::new("pumps")];
     let group = Group { name: "pumps".into(), roles, ..Group::default() };

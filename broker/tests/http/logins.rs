@@ -22,15 +22,8 @@ use crate::support::node::policy;
 /// Each user has the topics below its name and its client identifier, which must be its name.
 /// All but `pinned` may also use HTTP.
 fn own_topics(users: &[&str]) -> Policy {
-    let acls = ["%u/#", "by-id/%c"].map(|topic| {
-        AclType::ALL.map(|acl_type| Acl {
-            acl_type,
-            topic: topic.into(),
-            priority: 0,
-            allow: true,
-            conditions: None,
-        })
-    });
+    let acls = ["%u/#", "by-id/%c"]
+        .map(|topic| AclType::ALL.map(|acl_type| Acl::new(acl_type, topic, true)));
     let all = policy(users);
     let records = all.records().records().map(|record| match (**record).clone() {
         Record::Client(mut client) => {

@@ -4,6 +4,10 @@ use std::collections::HashMap;
 use std::io::Write as _;
 use std::process::{Command, Stdio};
 
+use broker_policy::record::PreviousPassword;
+use broker_policy::{PasswordHash, Record, ScramCredential};
+
+use crate::support::broker::Broker;
 use crate::support::client::{CONNACK, Client, DISCONNECT, connect};
 use crate::support::mosquitto::{Mosquitto, publish};
 
@@ -50,10 +54,13 @@ fn without_an_interval_there_are_no_sys_topics() {
 
 /// The output of the Python client; `None` without python3.
 fn scram_client(broker: &Mosquitto, arguments: &[&str]) -> Option<Vec<String>> {
+    scram_client_at(broker.address.port(), arguments)
+}
+
+fn scram_client_at(port: u16, arguments: &[&str]) -> Option<Vec<String>> {
     let script = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/scram_client.py");
-    let port = broker.address.port().to_string();
     let mut python = Command::new(test_kit::program("python3")?);
-    let output = python.arg(script).arg(port).args(arguments).output().unwrap();
+    let output = python.arg(script).arg(port.to_string()).args(arguments).output().unwrap();
     let said = String::from_utf8(output.stdout).unwrap();
     assert!(output.status.success(), "{said}{}", String::from_utf8_lossy(&output.stderr));
     Some(said.lines().map(str::to_owned).collect())
@@ -103,6 +110,35 @@ fn a_client_authenticates_and_reauthenticates_with_scram() {
     broker.start_with("listener PORT 127.0.0.1\nallow_anonymous true\n");
     assert_eq!(scram_client(&broker, &["gate", "rubber"]).unwrap()[0], "connack 0x8c");
     assert_eq!(broker.stop().code(), Some(0));
+}
+
+#[test]
+fn scram_accepts_the_previous_password_until_the_deadline_of_a_rotation() {
+    let (broker, mut policy) = (Broker::founded(), crate::support::node::policy(&["pump"]));
+    broker.until_feature_level(10);
+    let scram = |password: &[u8]| ScramCredential::derive(password, &[7; 16], 4_096).ok();
+    let password = PasswordHash::pbkdf2_sha512(b"old", &[7; 16], 1).unwrap();
+    for (until, with_old) in [(u64::from(u32::MAX), "connack 0x00"), (1, "connack 0x87")] {
+        let mut pump = policy.client("pump").unwrap().clone();
+        let previous =
+            PreviousPassword { password: password.clone(), scram: scram(b"old"), since: 0, until };
+        (pump.scram, pump.previous_password) = (scram(b"new"), Some(previous.into()));
+        let change = policy.change(vec![Record::Client(pump)], Vec::new()).unwrap();
+        let next = policy.apply(&change).unwrap();
+        broker.change_policy(&std::mem::replace(&mut policy, next), &policy);
+        broker.until_enforced(&policy.revision().to_string());
+        let port = broker.process.listener("plain").port();
+        for (password, expected) in
+            [("old", with_old), ("new", "connack 0x00"), ("x", "connack 0x87")]
+        {
+            let again = if expected == "connack 0x00" { &["pump", "new"][..] } else { &[] };
+            let Some(said) = scram_client_at(port, &[&["pump", password], again].concat()) else {
+                return;
+            };
+            assert_eq!(said[0], expected, "{password}");
+            assert!(again.is_empty() || said[3] == "again", "{said:?}");
+        }
+    }
 }
 
 #[test]

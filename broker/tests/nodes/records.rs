@@ -182,13 +182,7 @@ async fn the_first_records_of_a_new_cluster_are_in_the_audit_trail() {
 
 #[tokio::test]
 async fn below_level_8_no_writer_commits_a_rule_about_replay() {
-    let acl = Acl {
-        acl_type: AclType::Replay,
-        topic: "#".into(),
-        priority: 0,
-        allow: true,
-        conditions: None,
-    };
+    let acl = Acl::new(AclType::Replay, "#", true);
     let role = |name: &str| Record::Role(Role { acls: vec![acl.clone()], ..Role::new(name) });
     for level in [3, 7, 8] {
         let cluster = Cluster::new(1);

@@ -7,14 +7,15 @@ use broker_admin_api::IntegrationState::Running;
 use broker_admin_api::path;
 use broker_config::{Protocol, RawConfig, RawListener};
 use broker_integration_spec::StreamRecord;
-use broker_policy::{Acl, AclType, PasswordHash, Policy, Record, Role};
+use broker_policy::{Acl, AclType, Group, PasswordHash, Policy, Record, Role};
 use mqtt_client::ProtocolVersion::V5;
 use mqtt_client::{Message, Options, PacketId, QoS, Session, request};
 use operator_api::latest::{MqttAcl, MqttUser};
 use operator_core::policy::{PolicyInput, UserCredential, UserInput, compile};
 use serde_json::{Value, json};
 use test_kit::authorisation::{
-    Generator, MOUNTS, REWRITES, Reference, TOPICS, covers, is_replay, manifest, resolve,
+    Attempt, Generator, MOUNTS, REWRITES, Reference, TOPICS, covers, is_replay, manifest, resolve,
+    share_name,
 };
 use test_kit::http::Http;
 
@@ -32,6 +33,8 @@ const FENCE: &str = "fence";
 /// The auto-subscription of `ann`.
 const AUTOMATIC: &str = "old/ann/b";
 const NOT_AUTHORIZED: u8 = 0x87;
+/// The client ID of HTTP callers.
+const HTTP: &str = mqtt_protocol::types::ClientId::HTTP;
 
 #[test]
 fn every_spelling_of_a_topic_gets_the_decision_of_the_reference_authoriser() {
@@ -41,6 +44,7 @@ fn every_spelling_of_a_topic_gets_the_decision_of_the_reference_authoriser() {
         for round in 0..5 {
             world.context = format!("seed {seed}, round {round}");
             world.check_entries();
+            world.check_subscription_conditions();
             world.check_exits_across_an_edit();
         }
     }
@@ -50,13 +54,14 @@ fn every_spelling_of_a_topic_gets_the_decision_of_the_reference_authoriser() {
 fn one_generated_policy_gets_the_decisions_of_the_reference_authoriser() {
     let mut world = World::new(7);
     world.check_entries();
+    world.check_subscription_conditions();
     world.check_exits_across_an_edit();
 }
 
 #[test]
 fn a_stored_denial_with_another_brokers_placeholder_is_logged_at_startup() {
     let (acl_type, topic) = (AclType::PublishClientSend, "a/${username}".to_owned());
-    let acls = vec![Acl { acl_type, topic, priority: 0, allow: false, conditions: None }];
+    let acls = vec![Acl::new(acl_type, topic, false)];
     let mut world = World::new(0);
     world.upsert(vec![Record::Role(Role { acls, ..Role::new("old") })]);
     world.broker.process.stop();
@@ -89,6 +94,11 @@ fn listener(protocol: Protocol, mount: &str) -> String {
 
 fn real_topics() -> impl Iterator<Item = String> {
     MOUNTS.into_iter().flat_map(|mount| TOPICS.map(|topic| [mount, topic].concat()))
+}
+
+/// A packet with QoS 1 that is not retained.
+const fn plain(client_id: &str) -> Attempt<'_> {
+    Attempt { client_id, qos: 1, retain: false }
 }
 
 /// A connection, and the real topics and payloads that it has received.
@@ -180,7 +190,7 @@ impl Drop for World {
 impl World {
     fn new(seed: u64) -> Self {
         let broker = Broker::cluster_of(program().get_program().as_ref(), 1, configure).remove(0);
-        broker.until_feature_level(8);
+        broker.until_feature_level(10);
         let admin = connection(broker.process.admin, &broker.pki.administrator()).unwrap();
         let mut random = Generator(seed);
         let (reference, policy) = (random.policy(), policy(&["pump"]));
@@ -218,7 +228,7 @@ impl World {
                 &format!("priority: 1, subjects: [{{user: {user}}}], rules: [{{{rule}}}]"),
             )
         });
-        let acls = [fixed, self.reference.manifests()].concat();
+        let acls = [fixed.into(), self.reference.manifests()].concat();
         let acls: Vec<MqttAcl> = acls.iter().map(|it| serde_yaml::from_str(it).unwrap()).collect();
         let users: [MqttUser; 2] = ["ann", "root"]
             .map(|name| serde_yaml::from_str(&manifest("MqttUser", name, "")).unwrap());
@@ -232,7 +242,15 @@ impl World {
             users: users.iter().map(user).collect(),
             acls: acls.iter().collect(),
         });
-        self.upsert(compiled.records.records().map(|record| (**record).clone()).collect());
+        // The groups of earlier selectors lose their roles.
+        let emptied = self.policy.records().records().filter_map(|record| match &**record {
+            Record::Group(group) if compiled.records.get(&record.key()).is_none() => {
+                Some(Record::Group(Group { roles: Vec::new(), ..group.clone() }))
+            }
+            _ => None,
+        });
+        let records = compiled.records.records().map(|record| (**record).clone());
+        self.upsert(records.chain(emptied).collect());
     }
 
     fn tag(&mut self) -> String {
@@ -279,11 +297,10 @@ impl World {
     }
 
     /// The reference's decision, with which the route behind `can` must agree.
-    fn decide(&mut self, device: &Device, action: &str, text: &str) -> bool {
-        self.step = format!("{action} {text} below {:?}", device.mount);
-        let mount = if action == "Receive" { "" } else { device.mount };
-        let expected = self.reference.allows_spelling(action, mount, text);
-        let question = json!({"username": "ann", "client_id": device.id, "action": action.to_lowercase(), "topic": text});
+    fn decide(&mut self, by: Attempt<'_>, mount: &str, action: &str, text: &str) -> bool {
+        self.step = format!("{action} {text} below {mount:?}, {by:?}");
+        let expected = self.reference.allows_spelling(by, action, mount, text);
+        let question = json!({"username": "ann", "client_id": by.client_id, "action": action.to_lowercase(), "topic": text, "qos": by.qos, "retain": by.retain});
         let answer = self.console(path::POLICY_EXPLAIN, &question);
         assert_eq!(answer["explanation"]["isAllowed"], expected, "{answer}");
         expected
@@ -303,11 +320,15 @@ impl World {
                 text = text.replace("$delayed/0/", "");
             }
             let mut device = self.connect(&tag, mount, session, (way == "will").then_some(&text));
-            let is_allowed = self.decide(&device, "Publish", &text);
+            let by = Attempt { retain: way == "retained", ..plain(&tag) };
+            let mut is_allowed = self.decide(by, mount, "Publish", &text);
             self.step += &format!(" by {way}");
-            let question = json!({"username": "ann", "client_id": tag, "topic": text});
+            let question = json!({"username": "ann", "client_id": tag, "topic": text, "qos": 1, "retain": by.retain});
             let answer = self.console(path::MESSAGES_EXPLAIN, &question);
             assert_eq!(answer["right"]["allowed"], is_allowed, "{answer}");
+            if way == "http" {
+                is_allowed = self.reference.allows_spelling(plain(HTTP), "Publish", mount, &text);
+            }
             let answers = match way {
                 "will" => Vec::new(),
                 "alias" => {
@@ -334,6 +355,21 @@ impl World {
         assert_eq!(BTreeSet::from_iter(observer.received), expected);
     }
 
+    /// Subscribes with every QoS, and with the share names that conditions tell apart.
+    fn check_subscription_conditions(&mut self) {
+        for (qos, group) in
+            [0, 1, 2].into_iter().flat_map(|it| [(it, "g"), (it, "h")]).cycle().take(18)
+        {
+            let (id, text) = (self.tag(), self.random.subscription(group));
+            let mut device = self.connect(&id, "", Session::Clean, None);
+            let expected = self.decide(Attempt { qos, ..plain(&id) }, "", "Subscribe", &text);
+            device.client.send(&subscribe_to(&text, qos));
+            let packets = std::iter::from_fn(|| device.client.receive());
+            let suback = { packets }.find(|it| it.kind() != PUBLISH).unwrap();
+            assert_eq!(suback.body.last() != Some(&NOT_AUTHORIZED), expected);
+        }
+    }
+
     /// Publishes a new tag to every topic, and then to the fences.
     fn broadcast(&mut self, retain: bool) -> String {
         let (tag, mut root) = (self.tag(), self.connect("root", "", Session::Clean, None));
@@ -347,10 +383,13 @@ impl World {
         let (id, session, mount) = (self.tag(), self.session(), self.random.pick(&MOUNTS));
         let (text, mut device) =
             (self.random.subscription(&id), self.connect(&id, mount, session, None));
-        assert_eq!(self.decide(&device, "Subscribe", &text), device.may(&subscribe_to(&text, 1)));
+        assert_eq!(
+            self.decide(plain(&id), mount, "Subscribe", &text),
+            device.may(&subscribe_to(&text, 1))
+        );
         assert!(device.may(&subscribe_to(FENCE, 1)));
         let mut filters = vec![text, AUTOMATIC.to_owned()];
-        filters.retain(|text| self.reference.allows_spelling("Subscribe", mount, text));
+        filters.retain(|text| self.reference.allows_spelling(plain(&id), "Subscribe", mount, text));
         let is_offline = !matches!(session, Session::Clean) && self.random.pick(&[true, false]);
         Subscriber { device, session, filters, is_offline }
     }
@@ -366,8 +405,12 @@ impl World {
                 subscriber.device.mount,
                 [self.random.pick(&["", "old/"]), self.random.pick(&TOPICS)].concat(),
             );
-            let may_read = self.decide(&subscriber.device, "Receive", &resolve(mount, &text))
-                && self.decide(&subscriber.device, "Subscribe", &text);
+            let (by, real) = (Attempt { qos: 0, ..plain(HTTP) }, resolve(mount, &text));
+            self.decide(plain(&subscriber.device.id), "", "Receive", &real);
+            self.step = format!("GET {text} below {mount:?}");
+            let may_read = ["Receive", "Subscribe"]
+                .iter()
+                .all(|it| self.reference.allows(by, it, &real, None));
             assert_eq!(self.http(mount, "GET", &format!("/retained/{text}"), ""), may_read);
             if subscriber.is_offline {
                 subscriber.device.leave();
@@ -386,7 +429,8 @@ impl World {
             for text in filters {
                 let mut packet = Vec::new();
                 request::unsubscribe(V5, PacketId::MIN, &[&text], &mut packet).unwrap();
-                assert_eq!(self.decide(&device, "Unsubscribe", &text), device.may(&packet));
+                let expected = self.decide(plain(&device.id), device.mount, "Unsubscribe", &text);
+                assert_eq!(expected, device.may(&packet));
             }
         }
     }
@@ -394,9 +438,10 @@ impl World {
     /// Checks which messages of a broadcast arrive. `is_past`: it came before the subscriptions.
     fn check_deliveries(&mut self, subscriber: &mut Subscriber, tag: &str, is_past: bool) {
         let Subscriber { device, filters, session, is_offline } = subscriber;
-        let (reference, mount) = (&self.reference, device.mount);
+        let (reference, mount, id) = (&self.reference, device.mount, device.id.clone());
+        let allows = |action, real: &str, share| reference.allows(plain(&id), action, real, share);
         let mut permitted = BTreeSet::from(MOUNTS.map(|mount| [mount, FENCE].concat()));
-        for topic in real_topics().filter(|topic| reference.allows("Receive", topic)) {
+        for topic in real_topics().filter(|topic| allows("Receive", topic, None)) {
             for text in filters.iter().filter(|text| covers(&resolve(mount, text), &topic)) {
                 self.step =
                     format!("{topic} for {text} below {mount:?}, {session:?}, past: {is_past}");
@@ -404,15 +449,15 @@ impl World {
                     (text.starts_with("$share/"), text.contains("$stream/"));
                 let is_group = is_shared && is_stream;
                 let has_past = text.contains("@first") || !is_shared && !is_stream;
-                let lacks_replay = is_replay(text) && !reference.allows("Replay", &topic);
+                let lacks_replay = is_replay(text) && !allows("Replay", &topic, None);
                 if is_past && !has_past || lacks_replay && (is_past || is_group) {
                     continue;
                 }
-                if reference.allows_spelling("Subscribe", mount, text) {
+                if reference.allows_spelling(plain(&id), "Subscribe", mount, text) {
                     device.wait_for(&topic, tag);
                     permitted.insert(topic.clone());
-                } else if *is_offline && !is_stream && reference.allows("Subscribe", &topic)
-                    || !is_group && reference.allows("Subscribe", &resolve(mount, text))
+                } else if *is_offline && !is_stream && allows("Subscribe", &topic, share_name(text))
+                    || !is_group && allows("Subscribe", &resolve(mount, text), share_name(text))
                 {
                     // A queue keeps what the client could still subscribe to, and a reader that
                     // has caught up no longer needs Replay.

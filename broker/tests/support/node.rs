@@ -82,13 +82,7 @@ pub(crate) fn limits(connections: u32, connections_per_second: u32) -> ListenerL
 /// Users who may do anything, with the password `secret` or a certificate.
 pub(crate) fn policy(usernames: &[&str]) -> Policy {
     let hash = PasswordHash::pbkdf2_sha512(b"secret", &[7; 16], 1).unwrap();
-    let acl = |(acl_type, topic): (_, &str)| Acl {
-        acl_type,
-        topic: topic.to_owned(),
-        priority: 0,
-        allow: true,
-        conditions: None,
-    };
+    let acl = |(acl_type, topic): (_, &str)| Acl::new(acl_type, topic, true);
     let mut role = Role::new("all");
     role.acls = [
         (AclType::PublishClientSend, "#"),

@@ -47,13 +47,7 @@ fn record() -> impl Strategy<Value = Record> {
             ..Group::default()
         }),
         2 => {
-            let acl = Acl {
-                acl_type: AclType::PublishClientSend,
-                topic: text,
-                priority: 0,
-                allow: true,
-                conditions: None,
-            };
+            let acl = Acl::new(AclType::PublishClientSend, text, true);
             Record::Role(Role { acls: vec![acl], ..Role::new(name) })
         }
         _ => other("client-x", &name, &format!("{text:?}")),

@@ -180,13 +180,7 @@ impl ExternalUser {
     }
 
     fn role<'a>(&self, what: &str, permissions: impl Iterator<Item = (AclType, &'a str)>) -> Role {
-        let acls = permissions.map(|(acl_type, topic)| Acl {
-            acl_type,
-            topic: topic.to_owned(),
-            priority: 0,
-            allow: true,
-            conditions: None,
-        });
+        let acls = permissions.map(|(acl_type, topic)| Acl::new(acl_type, topic, true));
         Role {
             acls: acls.collect(),
             substitution: Substitution::Anywhere,

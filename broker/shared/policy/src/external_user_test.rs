@@ -20,13 +20,7 @@ fn said(groups: &[&str]) -> ExternalUser {
 
 /// A group with one rule about publishing.
 fn group(name: &str, priority: i32, topic: &str, allow: bool) -> [Record; 2] {
-    let acl = Acl {
-        acl_type: AclType::PublishClientSend,
-        topic: topic.into(),
-        priority: 0,
-        allow,
-        conditions: None,
-    };
+    let acl = Acl::new(AclType::PublishClientSend, topic, allow);
     let roles = vec![RoleAssignment::with_priority(name, priority)];
     [
         Record::Role(Role { acls: vec![acl], ..Role::new(name) }),
@@ -189,13 +183,7 @@ fn a_provider_is_queried_for_access_that_no_rule_allows_and_for_the_will_topic()
 fn neither_default_access_nor_a_missing_acl_file_overrides_a_provider() {
     let mut open = Settings::default();
     open.default_access.publish_client_send = true;
-    let all = Acl {
-        acl_type: AclType::PublishClientSend,
-        topic: "#".into(),
-        priority: 0,
-        allow: true,
-        conditions: None,
-    };
+    let all = Acl::new(AclType::PublishClientSend, "#", true);
     let role = Role { acls: vec![all], ..Role::new(crate::external_user::EVERYTHING_ROLE) };
     let roles = vec![RoleAssignment::new(&*role.name)];
     let group = Group { name: EVERYONE.into(), roles, ..Group::default() };

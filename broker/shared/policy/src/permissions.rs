@@ -65,10 +65,10 @@ impl Policy {
     }
 
     /// The permissions that one group grants, to a client without others.
-    pub(crate) fn authorizer_of_group(&self, name: &str) -> Authorizer {
+    pub(crate) fn authorizer_of_group(&self, name: &str, defaults: DefaultAccess) -> Authorizer {
         let roles = self.roles_of_groups([name]).into_iter();
         let roles = roles.filter_map(|role| self.catalogue.role(&role.name)).cloned().collect();
-        let rules = self.compiled.rule_set(RuleSource::Roles(roles), DefaultAccess::default());
+        let rules = self.compiled.rule_set(RuleSource::Roles(roles), defaults);
         let (username, client_id) = (Some("user".into()), "client".into());
         Authorizer::new(rules, Identity { username, client_id, username_only_denies: false }, None)
     }

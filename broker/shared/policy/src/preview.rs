@@ -1,6 +1,7 @@
 //! Previews a policy change without applying it: who gains or loses what. Pure.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use broker_records::Owner;
@@ -11,6 +12,7 @@ use serde::{Deserialize, Serialize};
 use crate::authorizer::permission_diff::PermissionDiff;
 use crate::client_selector::GROUP_PREFIX;
 use crate::realm::login_name;
+use crate::record::{Conditions, DefaultAccess, Share, flags_matching};
 use crate::{
     Action, Authorizer, Client, ClientIdPattern, Edit, EditError, Policy, Record, RecordKey,
 };
@@ -99,8 +101,62 @@ pub struct Permission {
     pub action: String,
     /// A filter that covers the topics; empty for `Connect`.
     pub topic: String,
-    /// The conditions under which it changes, as text to follow the topic; empty if there are none.
-    pub conditions: String,
+    /// The conditions under which it changes.
+    pub conditions: When,
+}
+
+/// Conditions that must all hold, named as in `spec.when` of an MqttAcl. Absent fields match anything.
+#[derive(
+    Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
+)]
+#[serde(default, rename_all = "camelCase")]
+#[schemars(rename = "ChangedPermissionConditions")]
+pub struct When {
+    /// The QoS is one of these.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub qos: Vec<u8>,
+    /// The message has this RETAIN flag.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub retain: Option<bool>,
+    /// The subscription is shared, or is not.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub shared: Option<bool>,
+    /// The subscription has this share name.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub share_name: Option<String>,
+    /// For `Connect`: the client uses a credential that is valid before the change.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub current_credential: bool,
+}
+
+impl When {
+    /// Two alternatives if the QoS levels depend on RETAIN, and otherwise one.
+    fn of(Conditions { flags, share }: &Conditions) -> impl Iterator<Item = Self> {
+        let (plain, retained) = (flags & 0b111, flags >> 3);
+        let halves = match plain == retained {
+            true => [(plain, None), (0, None)],
+            false => [(plain, Some(false)), (retained, Some(true))],
+        };
+        halves.into_iter().filter(|it| it.0 != 0).map(move |(levels, retain)| Self {
+            qos: (0..3).filter(|qos| levels != 0b111 && levels >> qos & 1 == 1).collect(),
+            retain,
+            shared: (*share != Share::Any).then_some(*share != Share::Unshared),
+            share_name: if let Share::Named(name) = share { Some(name.clone()) } else { None },
+            current_credential: false,
+        })
+    }
+}
+
+/// Text to follow the topic; empty if there are no conditions.
+impl fmt::Display for When {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let flags = flags_matching(self.qos.iter().copied(), self.retain);
+        match Conditions::new(flags, Share::new(self.shared, self.share_name.clone())) {
+            Some(conditions) => conditions.fmt(f),
+            None if self.current_credential => f.write_str("with a credential that is valid now"),
+            None => Ok(()),
+        }
+    }
 }
 
 /// A count with examples.
@@ -197,15 +253,26 @@ pub struct PermissionChanges {
 
 impl PermissionChanges {
     /// Compares the permissions of every built-in user of either policy. Each client selector
-    /// counts as one more, because its clients may have no session now.
+    /// counts as one more, because its clients may have no session now. Their other rules are
+    /// unknown, so it is compared both where those deny everything, and where they allow it.
     pub fn add_users(&mut self, current: &Policy, candidate: &Policy) {
         let groups =
             BTreeSet::from_iter(current.groups().chain(candidate.groups()).map(|it| &it.name));
         for name in groups {
             let Some(selector) = name.strip_prefix(GROUP_PREFIX) else { continue };
-            let [before, after] = [current, candidate].map(|it| it.authorizer_of_group(name));
+            let changes = [false, true].into_iter().flat_map(|allows| {
+                let defaults = DefaultAccess {
+                    publish_client_send: allows,
+                    publish_client_receive: allows,
+                    subscribe: allows,
+                    unsubscribe: allows,
+                };
+                let [before, after] =
+                    [current, candidate].map(|it| it.authorizer_of_group(name, defaults));
+                self.changes(&before, &after)
+            });
             let example = Example::new(Some(&format!("any client with {selector}")), None, None);
-            self.add([Some(&before), Some(&after)], &example);
+            BTreeSet::from_iter(changes).into_iter().for_each(|it| self.count(it, &example));
         }
         let changed = candidate.reauthorization_since(current);
         let added = candidate.clients().filter(|it| current.client(&it.username).is_none());
@@ -230,7 +297,7 @@ impl PermissionChanges {
             if clients.iter().all(Option::is_some)
                 && records.is_some_and(|(old, new)| loses_credential(old, new))
             {
-                self.count(connect(false, "with a credential that is valid now"), &example);
+                self.count(connect(false, true), &example);
             }
         }
     }
@@ -239,21 +306,27 @@ impl PermissionChanges {
     pub fn add(&mut self, clients: [Option<&Authorizer>; 2], example: &Example) {
         let [before, after] = clients;
         if before.is_some() != after.is_some() {
-            self.count(connect(after.is_some(), ""), example);
+            self.count(connect(after.is_some(), false), example);
         }
         let Some(after) = after else { return };
         let nothing = before.is_none().then(|| after.without_roles());
-        let changes = self.diff.changes(before.or(nothing.as_ref()).unwrap_or(after), after);
-        let changes =
-            changes.iter().filter(|it| it.is_gain || before.is_some()).map(|it| Permission {
+        let changes = self.changes(before.or(nothing.as_ref()).unwrap_or(after), after);
+        for permission in changes.into_iter().filter(|it| it.gained || before.is_some()) {
+            self.count(permission, example);
+        }
+    }
+
+    fn changes(&mut self, before: &Authorizer, after: &Authorizer) -> Vec<Permission> {
+        let changes = self.diff.changes(before, after);
+        let permissions = changes.iter().flat_map(|it| {
+            When::of(&it.conditions).map(|conditions| Permission {
                 gained: it.is_gain,
                 action: format!("{:?}", it.action),
                 topic: it.filter.clone(),
-                conditions: it.conditions.as_ref().map(ToString::to_string).unwrap_or_default(),
-            });
-        for permission in Vec::from_iter(changes) {
-            self.count(permission, example);
-        }
+                conditions,
+            })
+        });
+        permissions.collect()
     }
 
     fn count(&mut self, permission: Permission, example: &Example) {
@@ -279,12 +352,12 @@ impl PermissionChanges {
     }
 }
 
-fn connect(gained: bool, conditions: &str) -> Permission {
+fn connect(gained: bool, current_credential: bool) -> Permission {
     Permission {
         gained,
         action: "Connect".to_owned(),
         topic: String::new(),
-        conditions: conditions.to_owned(),
+        conditions: When { current_credential, ..When::default() },
     }
 }
 

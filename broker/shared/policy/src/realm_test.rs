@@ -9,13 +9,7 @@ use crate::{
 
 /// A policy in which `bob` may publish to one topic, and other clients' group may not.
 fn records(topic: &str, has_guests: bool) -> Vec<Record> {
-    let acl = Acl {
-        acl_type: AclType::PublishClientSend,
-        topic: topic.to_owned(),
-        priority: 0,
-        allow: true,
-        conditions: None,
-    };
+    let acl = Acl::new(AclType::PublishClientSend, topic, true);
     let roles = vec![RoleAssignment::new("own")];
     let group = has_guests.then(|| "all".to_owned());
     vec![

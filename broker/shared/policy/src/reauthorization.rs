@@ -132,13 +132,7 @@ mod tests {
     };
 
     fn role(name: &str, topic: &str) -> Record {
-        let acl = Acl {
-            acl_type: AclType::PublishClientSend,
-            topic: topic.into(),
-            priority: 0,
-            allow: true,
-            conditions: None,
-        };
+        let acl = Acl::new(AclType::PublishClientSend, topic, true);
         Record::Role(Role { acls: vec![acl], ..Role::new(name) })
     }
 

@@ -254,13 +254,8 @@ fn the_digests_are_part_of_the_format() {
 
 #[test]
 fn large_records_are_split_into_changes_within_the_brokers_size_limit() {
-    let acl = |n: usize| Acl {
-        acl_type: AclType::PublishClientSend,
-        topic: format!("{}/{n}", "t".repeat(1_000)),
-        priority: 0,
-        allow: true,
-        conditions: None,
-    };
+    let acl =
+        |n: usize| Acl::new(AclType::PublishClientSend, format!("{}/{n}", "t".repeat(1_000)), true);
     let role = |name: usize| {
         let acls = (0..200).map(acl).collect();
         Record::Role(Role { acls, ..Role::new(format!("role-{name}")) })

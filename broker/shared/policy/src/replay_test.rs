@@ -9,13 +9,7 @@ use crate::{
 /// `ann` and all external users have these ACLs, and default access allows everything.
 fn policy(acls: impl IntoIterator<Item = (AclType, &'static str, bool)>) -> Policy {
     let open = DefaultAccess { publish_client_send: true, subscribe: true, ..Default::default() };
-    let acls = acls.into_iter().map(|(acl_type, topic, allow)| Acl {
-        acl_type,
-        topic: topic.to_owned(),
-        priority: 0,
-        allow,
-        conditions: None,
-    });
+    let acls = acls.into_iter().map(|(acl_type, topic, allow)| Acl::new(acl_type, topic, allow));
     let roles = vec![RoleAssignment::new("r")];
     Policy::from_records([
         Record::Role(Role { acls: acls.collect(), allows_rest: Some(open), ..Role::new("r") }),

@@ -38,7 +38,7 @@ pub fn namespace_of_role(name: &str) -> Option<&str> {
 /// would take their messages. Brokers below feature level 9 deny the team's own as well.
 pub fn role(namespace: &str) -> Role {
     let (acl_type, topic) = (AclType::SubscribePattern, "$share/#".to_owned());
-    let acls = vec![Acl { acl_type, topic, priority: 0, allow: false, conditions: None }];
+    let acls = vec![Acl::new(acl_type, topic, false)];
     Role { acls, ..Role::new(role_name(namespace)) }
 }
 

@@ -121,13 +121,7 @@ struct Site {
 
 /// The built-in user `pump`, and the group `pumps`, whose members have `pumps/%u/#`.
 fn permissions() -> Policy {
-    let acl = |acl_type| Acl {
-        acl_type,
-        topic: "pumps/%u/#".into(),
-        priority: 0,
-        allow: true,
-        conditions: None,
-    };
+    let acl = |acl_type| Acl::new(acl_type, "pumps/%u/#", true);
     let role = Role { acls: AclType::ALL.map(acl).to_vec(), ..Role::new("pumps") };
     let roles = vec![RoleAssignment::new("pumps")];
     let group = Group { name: "pumps".into(), roles, ..Group::default() };

@@ -27,13 +27,7 @@ fn source(cache_seconds: u32) -> RawProvider {
 
 /// These built-in users, and the group `pumps`, whose members have `pumps/%u/#`.
 fn permissions(own_users: &[&str]) -> Policy {
-    let acl = |acl_type| Acl {
-        acl_type,
-        topic: "pumps/%u/#".into(),
-        priority: 0,
-        allow: true,
-        conditions: None,
-    };
+    let acl = |acl_type| Acl::new(acl_type, "pumps/%u/#", true);
     let role = Role { acls: AclType::ALL.map(acl).to_vec(), ..Role::new("pumps") };
     let group = Group {
         name: "pumps".into(),

@@ -2,7 +2,7 @@
 
 use anyhow::{Context as _, Result};
 use serde_json::json;
-use test_kit::authorisation::{Generator, REWRITES, TOPICS, manifest};
+use test_kit::authorisation::{Attempt, Generator, REWRITES, TOPICS, manifest};
 
 use super::Ctl;
 use crate::cluster::ready_in;
@@ -33,12 +33,26 @@ fn can_gives_every_spelling_of_a_topic_the_decision_of_the_reference_authoriser(
             let text = match action {
                 "Publish" => random.topic(),
                 "Receive" => random.pick(&TOPICS).to_owned(),
-                _ => random.subscription("g"),
+                _ => {
+                    let group = random.pick(&["g", "h"]);
+                    random.subscription(group)
+                }
             };
-            let status = i32::from(!reference.allows_spelling(action, "", &text));
+            let (client_id, qos) = (random.pick(&["1", "2", "3", "10"]), random.pick(&[0, 1, 2]));
+            let by = Attempt { client_id, qos, retain: random.pick(&[true, false]) };
+            let flags = match action {
+                "Publish" => format!(" -q {qos} --retain={}", by.retain),
+                "Subscribe" => format!(" -q {qos}"),
+                _ => String::new(),
+            };
+            let status = i32::from(!reference.allows_spelling(by, action, "", &text));
             for source in ["", " -f manifests"] {
                 Ctl(up.state.clone())
-                    .says(&format!("can ann {action} {text}{source}"), status, &[])
+                    .says(
+                        &format!("can ann {action} {text} -i {client_id}{flags}{source}"),
+                        status,
+                        &[],
+                    )
                     .context(all.clone())?;
             }
         }

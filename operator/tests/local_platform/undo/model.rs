@@ -1,7 +1,7 @@
 //! What a set of objects allows, according to the manual.
 
 use serde_json::Value;
-use test_kit::authorisation::{ACTIONS, Reference, Rule, covers};
+use test_kit::authorisation::{ACTIONS, Attempt, Reference, Rule, covers};
 
 use super::client::{Client, Source, TOPIC};
 
@@ -120,7 +120,8 @@ impl Model {
         };
         let acls = acls.iter().map(|acl| self.rules(acl, client.topic())).collect();
         let defaults = ACTIONS.into_iter().filter(is_default).collect();
-        Reference { acls, defaults }.allows(action, client.topic())
+        let reference = Reference { acls, conditions: Vec::new(), defaults };
+        reference.allows(Attempt::default(), action, client.topic(), None)
     }
 
     /// Whether a message that is published now is stored for the client, or sent to it.

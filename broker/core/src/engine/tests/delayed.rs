@@ -75,13 +75,7 @@ fn a_delayed_message_is_retained_when_due_and_its_expiry_counts_from_receipt() {
 fn with_user(username: &str, disabled: bool) -> Policy {
     let mut role = Role::new("role");
     role.acls = [AclType::PublishClientSend, AclType::PublishClientReceive]
-        .map(|acl_type| Acl {
-            acl_type,
-            topic: "#".into(),
-            priority: 0,
-            allow: true,
-            conditions: None,
-        })
+        .map(|acl_type| Acl::new(acl_type, "#", true))
         .to_vec();
     let roles = vec![RoleAssignment::new("role")];
     let group = Group { name: "anyone".into(), roles: roles.clone(), ..Group::default() };

@@ -26,16 +26,7 @@ fn change(rig: &Rig, upserts: Vec<Record>, removals: Vec<RecordKey>) -> Arc<Poli
 
 fn set_acls(rig: &mut Rig, acls: &[(AclType, &str)]) {
     let mut role = Role::new("role");
-    role.acls = acls
-        .iter()
-        .map(|&(acl_type, topic)| Acl {
-            acl_type,
-            topic: topic.into(),
-            priority: 0,
-            allow: false,
-            conditions: None,
-        })
-        .collect();
+    role.acls = acls.iter().map(|&(acl_type, topic)| Acl::new(acl_type, topic, false)).collect();
     let policy = change(rig, vec![Record::Role(role)], vec![]);
     rig.engine.set_policy(rig.now, policy);
     rig.settle();

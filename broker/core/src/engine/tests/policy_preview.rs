@@ -3,14 +3,17 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use broker_policy::preview::PublishWatch;
+use broker_policy::external_user::{EVERYONE, ExternalUser};
+use broker_policy::preview::{Example, PublishWatch};
 use broker_policy::record::{Conditions, PreviousPassword, Share, flags_matching};
 use broker_policy::{
-    Acl, AclType, Client, ClientIdPattern, PasswordHash, Policy, Record, Role, RoleAssignment,
+    Acl, AclType, Action, Client, ClientIdPattern, Group, PasswordHash, Policy, Record, Role,
+    RoleAssignment,
 };
 use proptest::prelude::*;
 use proptest::sample::select;
 
+use super::external_acl::{answer, enter, enter_as};
 use super::rig::*;
 use crate::codec::packet::*;
 use crate::engine::*;
@@ -133,4 +136,55 @@ fn a_cached_permission_for_one_qos_does_not_admit_another() {
         let received = rig.received(client);
         assert!(received.len() == 1 && received[0].contains(expected), "{received:?}");
     }
+}
+
+#[test]
+fn a_retained_message_is_withheld_if_a_condition_now_denies_it() {
+    let everything = policy_of(&[0], &[("#", true, None)]);
+    let mut rig =
+        Rig::durable_with(EngineConfig::default().with(|it| it.retained.check_source = true));
+    rig.engine.set_policy(rig.now, Arc::new(everything.clone()));
+    let client = rig.connect(login(connect("c"), "u0"));
+    for (topic, qos) in [("t/0", AtMostOnce), ("t/1", AtLeastOnce)] {
+        let message = Publish { retain: true, ..publish(topic, qos, qos.as_u8().into(), "x") };
+        rig.send(client, &Packet::Publish(message));
+    }
+    for (qos, retain, expected) in
+        [(Some(1), None, 1), (None, Some(true), 0), (None, Some(false), 2)]
+    {
+        let mut role = everything.role("role").unwrap().clone();
+        let conditions = Conditions::new(flags_matching(qos, retain), Share::Any);
+        role.acls
+            .insert(0, Acl { conditions, ..Acl::new(AclType::PublishClientSend, "t/#", false) });
+        let change = everything.change(vec![Record::Role(role)], Vec::new()).unwrap();
+        rig.engine.set_policy(rig.now, Arc::new(everything.apply(&change).unwrap()));
+        rig.settle();
+        let reader = rig.connect(login(connect("reader"), "u0"));
+        rig.send(reader, &subscribe(1, "t/#", AtMostOnce));
+        let count = rig.received(reader).iter().filter(|it| it.contains("retain")).count();
+        assert_eq!(count, expected, "{qos:?} {retain:?}");
+    }
+}
+
+#[test]
+fn a_watch_reports_an_external_user_unless_its_provider_would_still_decide() {
+    let policy = |topic| {
+        let acls = vec![Acl::new(AclType::PublishClientSend, topic, true)];
+        let roles = vec![RoleAssignment::new("role")];
+        let group = Group { name: EVERYONE.into(), roles, ..Group::default() };
+        let role = Role { acls, ..Role::new("role") };
+        Policy::from_records([Record::Role(role), Record::Group(group)]).unwrap()
+    };
+    let mut rig = Rig::with(EngineConfig::default(), policy("a"));
+    let bob = ExternalUser { source: "ldap".into(), ..ExternalUser::default() }.stored_name("bob");
+    let [asked, by_group] =
+        [enter(&mut rig, connect("ann")), enter_as(&mut rig, connect("bob"), bob)];
+    let watch = Arc::new(PublishWatch::new(policy("other")));
+    rig.engine.watch_publishers(&watch);
+    for (client, topic) in [(by_group, "a"), (asked, "a"), (asked, "b")] {
+        rig.send(client, &Packet::Publish(publish(topic, AtMostOnce, 0, "x")));
+    }
+    answer(&mut rig, Action::Publish, "b", true, 0);
+    let expected = Example::new(Some("bob"), Some("bob"), Some("a"));
+    assert_eq!(watch.finish().denied_publishers.examples, [expected].into());
 }

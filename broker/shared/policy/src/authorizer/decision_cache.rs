@@ -108,13 +108,8 @@ mod tests {
     use crate::snapshot::Policy;
 
     fn policy(topics: &[(&str, bool)]) -> Policy {
-        let acl = |(topic, allow): &(&str, bool)| Acl {
-            acl_type: AclType::PublishClientSend,
-            topic: (*topic).into(),
-            priority: 0,
-            allow: *allow,
-            conditions: None,
-        };
+        let acl =
+            |(topic, allow): &(&str, bool)| Acl::new(AclType::PublishClientSend, *topic, *allow);
         let role = Role { acls: topics.iter().map(acl).collect(), ..Role::new("r") };
         let client = |name: String| {
             let roles = vec![RoleAssignment::new("r")];

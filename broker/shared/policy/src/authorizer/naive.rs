@@ -3,14 +3,31 @@
 
 use super::{Action, Because, Explanation};
 use crate::record::{
-    Acl, AclType, Client, Group, Record, Role, RoleAssignment, Settings, Substitution,
+    Acl, AclType, Client, Group, Record, Role, RoleAssignment, Settings, Share, Substitution,
 };
 use mqtt_protocol::topic::{covers, matches};
+
+/// A selector's group, and whether it has a client with this username and client ID.
+type Selector = (&'static str, fn(Option<&str>, &str) -> bool);
+
+pub(super) const SELECTORS: [Selector; 4] = [
+    (r#"k8s:$clients:{"clientID":"a"}"#, |_, id| id == "a"),
+    (r#"k8s:$clients:{"clientIDPattern":"b$"}"#, |_, id| id.ends_with('b')),
+    (r#"k8s:$clients:{"usernamePattern":"^a/"}"#, |name, _| {
+        name.is_some_and(|it| it.starts_with("a/"))
+    }),
+    (r#"k8s:$clients:{"clientID":"a*","usernamePattern":"a"}"#, |name, id| {
+        id.starts_with('a') && name.is_some_and(|it| it.contains('a'))
+    }),
+];
 
 pub(super) struct Naive<'a> {
     pub(super) records: &'a [Record],
     pub(super) username: Option<&'a str>,
     pub(super) client_id: &'a str,
+    pub(super) qos: u8,
+    pub(super) retain: bool,
+    pub(super) share_name: Option<&'a str>,
 }
 
 impl Naive<'_> {
@@ -26,6 +43,7 @@ impl Naive<'_> {
             (None, Some(group)) => self.roles_of_group(group),
             (None, None) => return deny(Because::AnonymousRefused),
         };
+        let roles = self.with_selected(roles);
         if action == Action::Publish {
             let is_bridge_state = matches("$SYS/broker/connection/+/state", topic);
             if topic.starts_with("$share") || topic.starts_with("$SYS") && !is_bridge_state {
@@ -54,7 +72,7 @@ impl Naive<'_> {
             let mut role = role.clone();
             if filter.starts_with('$') && !plain.is_allowed {
                 let mut seen = std::collections::HashSet::new();
-                role.acls.retain(|acl| seen.insert((acl.acl_type, acl.topic.clone())));
+                role.acls.retain(|acl| seen.insert((acl.acl_type, acl.described_topic())));
                 role.acls.retain(|acl| !acl.allow || inner(acl).starts_with('$'));
             }
             self.evaluate_role(&role, action, topic)
@@ -116,8 +134,8 @@ impl Naive<'_> {
         }
         let of_type = |kind: AclType| {
             let mut acls: Vec<&Acl> = Vec::new();
-            for acl in role.acls.iter().filter(|acl| acl.acl_type == kind) {
-                if !acls.iter().any(|earlier| earlier.topic == acl.topic) {
+            for acl in role.acls.iter().filter(|acl| acl.acl_type == kind && self.meets(acl)) {
+                if !acls.iter().any(|it| it.topic == acl.topic && it.conditions == acl.conditions) {
                     acls.push(acl);
                 }
             }
@@ -139,6 +157,28 @@ impl Naive<'_> {
         })?;
         let because = Because::Acl { role: role.name.clone(), acl: hit.clone() };
         Some(Explanation { is_allowed: hit.allow, because })
+    }
+
+    fn meets(&self, acl: &Acl) -> bool {
+        let Some(when) = &acl.conditions else { return true };
+        let has_share = match &when.share {
+            Share::Any => true,
+            Share::Shared => self.share_name.is_some(),
+            Share::Unshared => self.share_name.is_none(),
+            Share::Named(name) => self.share_name == Some(name),
+        };
+        has_share && when.flags >> (self.qos + 3 * u8::from(self.retain)) & 1 == 1
+    }
+
+    /// A selector's role goes before the first role that has a lower priority, or the same and a later name.
+    fn with_selected(&self, mut roles: Vec<RoleAssignment>) -> Vec<&Role> {
+        let groups = SELECTORS.iter().filter(|it| it.1(self.username, self.client_id));
+        for new in sorted_roles(&Vec::from_iter(groups.flat_map(|it| self.roles_of_group(it.0)))) {
+            let is_later =
+                |it: &RoleAssignment| (-it.priority, &it.name) > (-new.priority, &new.name);
+            roles.insert(roles.iter().position(is_later).unwrap_or(roles.len()), new);
+        }
+        roles.iter().filter_map(|assignment| self.role(&assignment.name)).collect()
     }
 
     fn acl_matches(&self, names: Substitution, acl: &str, topic: &str, is_filter: bool) -> bool {
@@ -170,8 +210,8 @@ impl Naive<'_> {
         if is_filter { covers(&filter, &topic) } else { matches(&filter, &topic) }
     }
 
-    fn roles_of_client(&self, client: &Client) -> Vec<&Role> {
-        let mut roles = self.sorted_roles(&client.roles);
+    fn roles_of_client(&self, client: &Client) -> Vec<RoleAssignment> {
+        let mut roles = sorted_roles(&client.roles);
         let mut groups: Vec<_> = client.groups.iter().collect();
         groups.sort_by(|a, b| b.priority.cmp(&a.priority).then(a.name.cmp(&b.name)));
         for group in groups {
@@ -180,14 +220,8 @@ impl Naive<'_> {
         roles
     }
 
-    fn roles_of_group(&self, name: &str) -> Vec<&Role> {
-        self.group(name).map(|group| self.sorted_roles(&group.roles)).unwrap_or_default()
-    }
-
-    fn sorted_roles(&self, assignments: &[RoleAssignment]) -> Vec<&Role> {
-        let mut assignments: Vec<_> = assignments.iter().collect();
-        assignments.sort_by(|a, b| b.priority.cmp(&a.priority).then(a.name.cmp(&b.name)));
-        assignments.iter().filter_map(|assignment| self.role(&assignment.name)).collect()
+    fn roles_of_group(&self, name: &str) -> Vec<RoleAssignment> {
+        self.group(name).map(|group| sorted_roles(&group.roles)).unwrap_or_default()
     }
 
     fn settings(&self) -> Settings {
@@ -218,4 +252,12 @@ impl Naive<'_> {
             _ => None,
         })
     }
+}
+
+/// Each role once, by priority and then by name.
+fn sorted_roles(assignments: &[RoleAssignment]) -> Vec<RoleAssignment> {
+    let (mut sorted, mut seen) = (assignments.to_vec(), std::collections::HashSet::new());
+    sorted.sort_by(|a, b| b.priority.cmp(&a.priority).then(a.name.cmp(&b.name)));
+    sorted.retain(|it| seen.insert(it.name.clone()));
+    sorted
 }

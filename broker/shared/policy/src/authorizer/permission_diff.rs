@@ -3,18 +3,20 @@
 //! Topics that match the same filters get the same decisions. So a search walks the filters level by
 //! level, builds one topic for each combination that can match, and asks both rule sets about it.
 
+use std::borrow::Cow;
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
 
 use super::decision::AclDecision;
-use super::rule_set::RuleSet;
 use super::trie::is_substitutable;
-use super::{Action, Authorizer, Identity};
+use super::{Action, Authorizer};
 use crate::digest::Digest;
 use crate::record::{ANY_FLAGS, Acl, Conditions, Flags, Share, each_flag};
 
 /// Maximum topics that one [`PermissionDiff`] tries: a few seconds of work.
 const PROBES_MAX: usize = 2_000_000;
+/// The further topics for each client with a login ACL, whose search no other client shares.
+const LOGIN_PROBES: usize = 256;
 /// Deeper topics are not tried.
 const LEVELS_MAX: usize = 256;
 
@@ -25,11 +27,11 @@ pub(crate) struct Change {
     pub(crate) action: Action,
     /// The topics on which the old and the new deciding rule overlap.
     pub(crate) filter: String,
-    pub(crate) conditions: Option<Box<Conditions>>,
+    pub(crate) conditions: Conditions,
 }
 
 /// Compares clients' permissions. Clients with the same rules share one search, unless a rule
-/// mentions their names.
+/// mentions their names or they have a login ACL.
 #[derive(Debug, Default)]
 pub(crate) struct PermissionDiff {
     by_rules: HashMap<[Digest; 2], Compared>,
@@ -52,11 +54,24 @@ impl PermissionDiff {
         self.probes >= PROBES_MAX
     }
 
-    /// The changes for one client. A login's own ACL is not considered.
-    pub(crate) fn changes(&mut self, before: &Authorizer, after: &Authorizer) -> &[Change] {
+    /// The changes for one client.
+    pub(crate) fn changes(&mut self, before: &Authorizer, after: &Authorizer) -> Cow<'_, [Change]> {
         let (rules, identity) = ([&*before.rules, &*after.rules], &after.identity);
         if rules[0].key() == rules[1].key() || self.is_incomplete() {
-            return &[];
+            return Cow::default();
+        }
+        let search_all = |probes: &mut usize| {
+            Vec::from_iter(
+                Action::ALL.into_iter().flat_map(|it| search([before, after], it, probes)),
+            )
+        };
+        if after.acl.is_some() {
+            let start = self.probes;
+            let changes = search_all(&mut self.probes);
+            if !self.is_incomplete() {
+                self.probes = start.max(self.probes.saturating_sub(LOGIN_PROBES));
+            }
+            return changes.into();
         }
         let compared = self.by_rules.entry(rules.map(|it| *it.key())).or_insert_with(|| {
             let actions = Action::ALL
@@ -80,10 +95,7 @@ impl PermissionDiff {
                 (names.clone().map(|name| Some(name).filter(is_special)), names[0] == names[1])
             }
         };
-        let probes = &mut self.probes;
-        compared.by_names.entry(key).or_insert_with(|| {
-            Action::ALL.into_iter().flat_map(|it| search(rules, identity, it, probes)).collect()
-        })
+        Cow::Borrowed(compared.by_names.entry(key).or_insert_with(|| search_all(&mut self.probes)))
     }
 }
 
@@ -96,8 +108,7 @@ struct Filter {
 }
 
 struct Search<'a> {
-    rules: [&'a RuleSet; 2],
-    identity: &'a Identity,
+    clients: [&'a Authorizer; 2],
     action: Action,
     /// The share names to try, each with the condition that it stands for.
     shares: Vec<(String, Share)>,
@@ -106,12 +117,8 @@ struct Search<'a> {
     found: BTreeMap<(bool, String, Share), Flags>,
 }
 
-fn search(
-    rules: [&RuleSet; 2],
-    identity: &Identity,
-    action: Action,
-    probes: &mut usize,
-) -> Vec<Change> {
+fn search(clients: [&Authorizer; 2], action: Action, probes: &mut usize) -> Vec<Change> {
+    let (rules, identity) = (clients.map(|it| &*it.rules), &clients[1].identity);
     let [old, new] = rules.map(|it| Vec::from_iter(it.acls(action)));
     let is_same = |(a, b): &(&&Acl, &&Acl)| {
         (a.acl_type, &a.topic, a.allow, &a.conditions)
@@ -134,6 +141,10 @@ fn search(
             all.map(|(at, it)| filter(&it.topic, it.acl_type.is_literal(), changed.contains(&at))),
         );
     }
+    for acl in clients[1].acl.iter().flat_map(|it| it.acls(action)) {
+        let levels = acl.topic.split('/').map(str::to_owned).collect();
+        filters.push(Filter { levels, is_literal: acl.acl_type.is_literal(), is_changed: false });
+    }
     // No rule matches this topic, so it shows the default access.
     let by_default = rules.map(|it| is_allowed(it.decide(action, "$\0", ANY_FLAGS, identity)));
     filters.push(filter("#", false, by_default[0] != by_default[1]));
@@ -147,13 +158,13 @@ fn search(
         }
     }
     let (shares, found) = (Vec::from_iter(shares), BTreeMap::new());
-    let mut search = Search { rules, identity, action, shares, probes, found };
+    let mut search = Search { clients, action, shares, probes, found };
     search.walk(&mut Vec::new(), &Vec::from_iter(&filters));
     let change = |((is_gain, filter, share), flags)| Change {
         is_gain,
         action,
         filter,
-        conditions: Conditions::new(flags, share),
+        conditions: Conditions { flags, share },
     };
     search.found.into_iter().map(change).collect()
 }
@@ -218,7 +229,7 @@ impl Search<'_> {
     fn changes_on(&self, topic: &str) -> Vec<(bool, String, Flags)> {
         let change = |flags| {
             let [old, new] =
-                self.rules.map(|it| (it, it.decide(self.action, topic, flags, self.identity)));
+                self.clients.map(|it| (&it.rules, it.decide_once(self.action, topic, flags)));
             let is_gain = is_allowed(new.1);
             let [one, other] = [old, new].map(|(rules, verdict)| match verdict {
                 AclDecision::Rule { rank, .. } => rules.acl(rank).map_or("#", |it| &it.1.topic),
@@ -226,7 +237,8 @@ impl Search<'_> {
             });
             (is_allowed(old.1) != is_gain).then(|| (is_gain, intersection(one, other), flags))
         };
-        match self.rules.iter().any(|it| it.conditional.depends_on_flags[self.action as usize]) {
+        let has_flags = matches!(self.action, Action::Publish | Action::Subscribe);
+        match has_flags && self.clients.iter().any(|it| it.depends_on_flags()) {
             true => each_flag(ANY_FLAGS).filter_map(change).collect(),
             false => Vec::from_iter(change(ANY_FLAGS)),
         }

@@ -1,10 +1,11 @@
 //! Property tests that compare the compiled evaluator with the naive one, and check their
 //! invariants.
 
+use mqtt_protocol::types::QoS;
 use proptest::prelude::*;
 use proptest::sample::select;
 
-use super::naive::Naive;
+use super::naive::{Naive, SELECTORS};
 use super::{Action, Because};
 use crate::record::*;
 use crate::snapshot::Policy;
@@ -52,14 +53,25 @@ fn often_shared(topic: impl Strategy<Value = String>) -> impl Strategy<Value = S
     (select(&["", "", "$share/a/"][..]), topic).prop_map(|(group, topic)| format!("{group}{topic}"))
 }
 
+/// As in an MqttAcl, only rules for publishing and subscribing have conditions, and no group ACL does.
 fn acl() -> impl Strategy<Value = Acl> {
-    (select(&AclType::ALL[..]), often_shared(filter()), -2..3, any::<bool>()).prop_map(
-        |(acl_type, topic, priority, allow)| Acl {
-            acl_type,
-            topic,
-            priority,
-            allow,
-            conditions: None,
+    let shares = [
+        Share::Any,
+        Share::Shared,
+        Share::Unshared,
+        Share::Named("a".into()),
+        Share::Named("b".into()),
+    ];
+    let when = prop::option::weighted(0.4, (1..=ANY_FLAGS, select(shares.to_vec())));
+    (select(&AclType::ALL[..]), often_shared(filter()), -2..3, any::<bool>(), when).prop_map(
+        |(acl_type, topic, priority, allow, when)| {
+            let conditions = match (Action::of(acl_type), when) {
+                _ if topic.starts_with("$share") => None,
+                (Action::Publish, Some((flags, _))) => Conditions::new(flags, Share::Any),
+                (Action::Subscribe, Some((flags, share))) => Conditions::new(flags, share),
+                _ => None,
+            };
+            Acl { acl_type, topic, priority, allow, conditions }
         },
     )
 }
@@ -124,12 +136,12 @@ fn records() -> impl Strategy<Value = Vec<Record>> {
     let clients = NAMES[..11].iter().filter(|name| !name.is_empty()).map(|name| client(name));
     let clients: Vec<_> = clients.collect();
     let roles = (role("r1"), role("r2"), role("r3"));
-    (clients, roles, group("g1"), group("g2"), settings()).prop_map(
-        |(mut records, (r1, r2, r3), g1, g2, settings)| {
+    (clients, roles, group("g1"), group("g2"), settings(), SELECTORS.map(|it| group(it.0)))
+        .prop_map(|(mut records, (r1, r2, r3), g1, g2, settings, selectors)| {
             records.extend([r1, r2, r3, g1, g2, settings]);
+            records.extend(selectors);
             records
-        },
-    )
+        })
 }
 
 proptest! {
@@ -144,15 +156,19 @@ proptest! {
             (prop::option::of(select(NAMES)), select(NAMES), select(&Action::ALL[..]), often_shared(topic())),
             1..60,
         ),
+        qos in select(&[QoS::AtMostOnce, QoS::AtLeastOnce, QoS::ExactlyOnce][..]),
+        retain in any::<bool>(),
     ) {
         let policy = Policy::from_records(records.clone()).unwrap();
         for (username, client_id, action, topic) in questions {
-            let naive = Naive { records: &records, username, client_id };
+            let share_name = topic.strip_prefix("$share/").and_then(|it| Some(it.split_once('/')?.0));
+            let naive = Naive { records: &records, username, client_id, qos: qos.as_u8(), retain, share_name };
             let expected = naive.explain(action, &topic);
             let authorizer = policy.authorizer(username, client_id);
-            let found = authorizer.explain(action, &topic);
+            let found = authorizer.explain_for(action, &topic, flags(qos, retain));
             prop_assert_eq!(&found, &expected, "{:?} {:?} {}", username, action, topic);
-            prop_assert_eq!(authorizer.allows(action, &topic), expected.is_allowed);
+            let is_allowed = authorizer.allows(action, &topic) && authorizer.allows_flags(action, &topic, qos, retain);
+            prop_assert_eq!(is_allowed, expected.is_allowed);
         }
     }
 
@@ -172,10 +188,6 @@ proptest! {
     }
 }
 
-fn acl_of(acl_type: AclType, topic: &str, allow: bool) -> Acl {
-    Acl { acl_type, topic: topic.into(), priority: 0, allow, conditions: None }
-}
-
 fn policy_with(acls: Vec<Acl>, usernames: &[&str]) -> Policy {
     let role = Role { acls, ..Role::new("r") };
     let clients = usernames.iter().map(|name| {
@@ -187,7 +199,7 @@ fn policy_with(acls: Vec<Acl>, usernames: &[&str]) -> Policy {
 
 #[test]
 fn a_username_with_slashes_expands_to_several_levels() {
-    let acl = acl_of(AclType::PublishClientSend, "fleet/%u/telemetry/#", true);
+    let acl = Acl::new(AclType::PublishClientSend, "fleet/%u/telemetry/#", true);
     let policy = policy_with(vec![acl], &["pump/17", "pump"]);
     let pump = policy.authorizer(Some("pump/17"), "c");
     assert!(pump.allows(Action::Publish, "fleet/pump/17/telemetry/x"));
@@ -201,8 +213,8 @@ fn a_username_with_slashes_expands_to_several_levels() {
 #[test]
 fn a_wildcard_in_a_name_matches_nothing() {
     let acls = vec![
-        acl_of(AclType::SubscribePattern, "fleet/%u", true),
-        acl_of(AclType::PublishClientSend, "fleet/%c", true),
+        Acl::new(AclType::SubscribePattern, "fleet/%u", true),
+        Acl::new(AclType::PublishClientSend, "fleet/%c", true),
     ];
     let policy = policy_with(acls, &["+", "#", "/"]);
     for name in ["+", "#", "/"] {
@@ -216,7 +228,7 @@ fn a_wildcard_in_a_name_matches_nothing() {
 
 #[test]
 fn a_shared_subscription_needs_an_acl_of_its_own() {
-    let policy = policy_with(vec![acl_of(AclType::SubscribePattern, "#", true)], &["a"]);
+    let policy = policy_with(vec![Acl::new(AclType::SubscribePattern, "#", true)], &["a"]);
     let authorizer = policy.authorizer(Some("a"), "c");
     assert!(authorizer.allows(Action::Subscribe, "x/#"));
     assert!(!authorizer.allows(Action::Subscribe, "$share/g/x"));
@@ -241,7 +253,7 @@ fn a_group_acl_opens_a_denied_or_dollar_filter_only_by_naming_it() {
     ] {
         let acl = |(at, text): (i32, &str)| Acl {
             priority: -at,
-            ..acl_of(
+            ..Acl::new(
                 AclType::SubscribePattern,
                 text.trim_start_matches('!'),
                 !text.starts_with('!'),
@@ -256,7 +268,7 @@ fn a_group_acl_opens_a_denied_or_dollar_filter_only_by_naming_it() {
 
 #[test]
 fn equal_roles_share_one_rule_set_and_a_change_elsewhere_keeps_it() {
-    let acl = acl_of(AclType::PublishClientSend, "a", true);
+    let acl = Acl::new(AclType::PublishClientSend, "a", true);
     let policy = policy_with(vec![acl], &["a", "b"]);
     let (a, b) = (policy.authorizer(Some("a"), "c"), policy.authorizer(Some("b"), "c"));
     assert!(std::sync::Arc::ptr_eq(&a.rules, &b.rules));
@@ -266,7 +278,7 @@ fn equal_roles_share_one_rule_set_and_a_change_elsewhere_keeps_it() {
     assert!(std::sync::Arc::ptr_eq(&a.rules, &again.rules));
     assert!(a.has_same_permissions(&again));
     let opened =
-        Role { acls: vec![acl_of(AclType::PublishClientSend, "b", true)], ..Role::new("r") };
+        Role { acls: vec![Acl::new(AclType::PublishClientSend, "b", true)], ..Role::new("r") };
     let next = next.apply(&next.change(vec![Record::Role(opened)], vec![]).unwrap()).unwrap();
     assert!(!next.authorizer(Some("a"), "c").has_same_permissions(&a));
     assert!(!a.allows(Action::Publish, "b"));
@@ -275,7 +287,7 @@ fn equal_roles_share_one_rule_set_and_a_change_elsewhere_keeps_it() {
 
 #[test]
 fn offline_sessions_with_equal_roles_share_one_compilation() {
-    let policy = policy_with(vec![acl_of(AclType::PublishClientSend, "a", true)], &["a", "b"]);
+    let policy = policy_with(vec![Acl::new(AclType::PublishClientSend, "a", true)], &["a", "b"]);
     let rules_of = |user: &str| {
         std::sync::Arc::downgrade(&policy.authorizer_of(Some(user.into()), "c".into()).rules)
     };
@@ -286,7 +298,7 @@ fn offline_sessions_with_equal_roles_share_one_compilation() {
 fn unused_rule_sets_are_forgotten() {
     let mut policy = policy_with(Vec::new(), &["a"]);
     for number in 0..300 {
-        let acl = acl_of(AclType::PublishClientSend, &format!("t/{number}"), true);
+        let acl = Acl::new(AclType::PublishClientSend, format!("t/{number}"), true);
         let role = Record::Role(Role { acls: vec![acl], ..Role::new("r") });
         policy = policy.apply(&policy.change(vec![role], vec![]).unwrap()).unwrap();
         assert!(policy.authorizer(Some("a"), "c").allows(Action::Publish, &format!("t/{number}")));
@@ -296,7 +308,7 @@ fn unused_rule_sets_are_forgotten() {
 
 #[test]
 fn an_explanation_reads_as_a_sentence() {
-    let policy = policy_with(vec![acl_of(AclType::PublishClientSend, "a/#", false)], &["a"]);
+    let policy = policy_with(vec![Acl::new(AclType::PublishClientSend, "a/#", false)], &["a"]);
     let explain = |user, topic| policy.authorizer(user, "c").explain(Action::Publish, topic);
     assert_eq!(
         explain(Some("a"), "a/b").to_string(),
@@ -316,7 +328,7 @@ fn a_stored_deny_with_a_mistaken_placeholder_is_enforced_but_not_by_a_log_below_
         [("f/${username}", "f/a"), ("f/%C", "f/x"), ("dev-%c/caf%c3", "dev-c/caf%c3")]
     {
         let acls = [(denial, false), ("#", true)]
-            .map(|(topic, allow)| acl_of(AclType::PublishClientSend, topic, allow));
+            .map(|(topic, allow)| Acl::new(AclType::PublishClientSend, topic, allow));
         let mut client = policy_with(acls.into(), &["a"]).authorizer(Some("a"), "c");
         assert!(!client.allows(Action::Publish, topic), "{denial}");
         assert!(client.allows(Action::Publish, "dev-d/caf%c3"), "{denial}");
@@ -339,7 +351,8 @@ fn a_deny_on_a_prefix_closes_only_the_streams_and_groups_that_it_matches() {
         (SubscribePattern, "$stream/t/#", [false; 3]),
         (SubscribePattern, "#", [false; 3]),
     ] {
-        let acls = vec![acl_of(acl_type, "$stream/open/#", true), acl_of(acl_type, topic, false)];
+        let acls =
+            vec![Acl::new(acl_type, "$stream/open/#", true), Acl::new(acl_type, topic, false)];
         let client = policy_with(acls, &["a"]).authorizer(Some("a"), "c");
         let is_denied = |(group, is_replay)| client.stream_denial("s", group, is_replay).is_some();
         assert_eq!(

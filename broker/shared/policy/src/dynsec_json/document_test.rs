@@ -112,13 +112,7 @@ fn a_malformed_group_does_not_free_its_members_from_a_deny() {
 fn sample() -> Policy {
     let mut role = Role::new("k8s:iot:pumps");
     role.acls = vec![
-        Acl {
-            acl_type: AclType::SubscribePattern,
-            topic: "fleet/%u/#".into(),
-            priority: 0,
-            allow: true,
-            conditions: None,
-        },
+        Acl::new(AclType::SubscribePattern, "fleet/%u/#", true),
         Acl {
             acl_type: AclType::PublishClientSend,
             topic: "fleet/%u/telemetry/#".into(),

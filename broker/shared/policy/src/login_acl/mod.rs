@@ -209,6 +209,11 @@ impl LoginAcl {
             && (denial.subscribe != ANY_FLAGS || self.rules[..at].iter().any(allows_other_qos))
     }
 
+    /// The rules for an action.
+    pub(crate) fn acls(&self, action: Action) -> impl Iterator<Item = Acl> {
+        self.rules.iter().filter(move |it| it.flags(action) != 0).map(move |it| it.as_acl(action))
+    }
+
     pub(crate) fn explain(&self, action: Action, at: usize) -> Explanation {
         let (role, acl) = (self.role.clone(), self.rules[at].as_acl(action));
         Explanation { is_allowed: acl.allow, because: Because::Acl { role, acl } }

@@ -4,6 +4,7 @@ use serde_json::{Value, json};
 use super::*;
 use crate::Action::{Publish, Receive, Replay, Subscribe};
 use crate::external_user::EVERYONE;
+use crate::preview::{Example, PermissionChanges};
 use crate::{Authorizer, DecisionCache, Group, Policy, Record, RoleAssignment};
 
 fn rule(permission: &str, action: &str, topic: &str) -> Value {
@@ -17,18 +18,15 @@ fn with(mut rule: Value, key: &str, value: Value) -> Value {
 
 /// The cluster allows `open/#`, denies `closed/#`, and leaves the rest to default access.
 fn policy() -> Policy {
-    let acls = [("open/#", true), ("closed/#", false)].map(|(topic, allow)| {
-        AclType::ALL.map(|acl_type| Acl {
-            acl_type,
-            topic: topic.into(),
-            priority: 0,
-            allow,
-            conditions: None,
-        })
-    });
+    policy_with(&[("open/#", true), ("closed/#", false)])
+}
+
+fn policy_with(rules: &[(&str, bool)]) -> Policy {
+    let acls =
+        rules.iter().flat_map(|&(topic, allow)| AclType::ALL.map(|it| Acl::new(it, topic, allow)));
     let roles = vec![RoleAssignment::new("r")];
     let group = Group { name: EVERYONE.into(), roles, ..Group::default() };
-    let role = Role { acls: acls.concat(), ..Role::new("r") };
+    let role = Role { acls: acls.collect(), ..Role::new("r") };
     Policy::from_records([Record::Role(role), Record::Group(group)]).unwrap()
 }
 
@@ -211,4 +209,22 @@ fn rules_apply_with_or_without_the_mount_point() {
         let ann = policy().authorizer(name.as_deref(), "c");
         check(&ann, Publish, &format!("{mount}a/ann {mount}c"), &format!("{mount}a/x {mount}c/b"));
     }
+}
+
+#[test]
+fn a_preview_takes_the_logins_own_rules_into_account() {
+    let acl = json!([
+        with(rule("allow", "publish", "own/${clientid}"), "qos", json!([1])),
+        rule("deny", "publish", "open/#"),
+        rule("allow", "publish", "granted/#"),
+    ]);
+    let name = user(&acl).stored_name("ann");
+    let clients = [&[("open/#", true), ("granted/#", true)][..], &[("own/#", false)]]
+        .map(|rules| policy_with(rules).authorizer(Some(&name), "c"));
+    let mut changes = PermissionChanges::default();
+    changes.add(clients.each_ref().map(Some), &Example::new(None, None, None));
+    let found = changes.finish().permissions.into_iter().map(|it| it.permission);
+    let found = found.filter(|it| it.action == "Publish");
+    let found = found.map(|it| (it.gained, format!("{}{}", it.topic, it.conditions)));
+    assert_eq!(Vec::from_iter(found), [(false, "own/# (only QoS 1)".to_owned())]);
 }

@@ -61,6 +61,18 @@ pub enum Share {
     Named(String),
 }
 
+impl Share {
+    /// The condition that `shared` and `shareName` of an MqttAcl describe.
+    pub fn new(shared: Option<bool>, name: Option<String>) -> Self {
+        match (name, shared) {
+            (Some(name), _) => Self::Named(name),
+            (None, Some(true)) => Self::Shared,
+            (None, Some(false)) => Self::Unshared,
+            (None, None) => Self::Any,
+        }
+    }
+}
+
 impl Conditions {
     /// What separates a topic from its conditions in a description.
     pub const SEPARATOR: &str = " (only ";

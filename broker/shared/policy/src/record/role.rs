@@ -144,6 +144,11 @@ pub struct Acl {
 }
 
 impl Acl {
+    /// An ACL with priority 0 and no conditions.
+    pub fn new(acl_type: AclType, topic: impl Into<String>, allow: bool) -> Self {
+        Self { acl_type, topic: topic.into(), priority: 0, allow, conditions: None }
+    }
+
     /// The topic, followed by any conditions.
     pub fn described_topic(&self) -> String {
         self.conditions.as_ref().map_or(self.topic.clone(), |it| format!("{}{it}", self.topic))
