@@ -27,6 +27,7 @@ const USERNAMES: [&str; 11] = [
     "name",
     "id",
 ];
+const CLIENT_IDS: [&str; 2] = ["clientid", "clientids"];
 /// Parts of a header that suggest a secret, which must not become a label by accident.
 const SECRETS: [&str; 7] = ["pass", "pw", "kennwort", "secret", "token", "key", "psk"];
 const ERRORS_MAX: usize = 20;
@@ -114,7 +115,7 @@ impl Columns {
         {
             return Err(format!("two columns are named {:?}: rename one", headers[at]));
         }
-        let client_id = find(&["clientid", "clientids"]);
+        let client_id = find(&CLIENT_IDS);
         let username = match options.username_column {
             Some(header) => named(header)?,
             // The first row is not shown: without a header, it could hold a password.
@@ -271,18 +272,58 @@ impl Import<'_> {
     }
 }
 
+/// Whether a cell is the header of a column that can hold the usernames.
+fn names_usernames(cell: &str, options: &Options<'_>) -> bool {
+    let name = simplified(cell);
+    match options.username_column {
+        Some(header) => name == simplified(header),
+        None => USERNAMES.iter().chain(&CLIENT_IDS).any(|it| *it == name),
+    }
+}
+
+/// Finds the mistakes that no single row shows.
+fn check_table(
+    headers: &[String],
+    rows: &[table::Row],
+    columns: &Columns,
+    is_header: impl Fn(&str) -> bool,
+) -> Result<(), String> {
+    let width = |cells: &[String]| table::filled(cells.iter().map(String::as_str));
+    let is_wider_header =
+        |row: &&table::Row| width(&row.1) > width(headers) && row.1.iter().any(|it| is_header(it));
+    if let Some((number, _)) = rows.iter().find(is_wider_header) {
+        return Err(format!(
+            "row {number}: it looks like the header: delete the rows above it, or give every column a name"
+        ));
+    }
+    for at in [Some(columns.username), columns.client_id, columns.password].into_iter().flatten() {
+        if let Some(number) = table::first_truncated(rows, at) {
+            return Err(format!(
+                "row {number}: the spreadsheet seems to have rounded column {:?} to 15 digits: format it as text, and enter the numbers again. If they are right, write them as =\"NUMBER\"",
+                table::text(&headers[at])
+            ));
+        }
+    }
+    Ok(())
+}
+
 /// Reads a CSV file with a header row and one device in each other row.
 ///
 /// # Errors
 /// What is wrong with the file, or with each of its first 20 invalid rows.
 pub fn import(bytes: &[u8], options: &Options<'_>) -> Result<Users, Vec<String>> {
     let (text, note) = table::decode(bytes, options.encoding).map_err(|it| vec![it])?;
-    let rows = table::rows(&text).map_err(|it| vec![it])?;
-    let [(_, headers), rows @ ..] = &rows[..] else {
+    let is_header = |cell: &str| names_usernames(cell, options);
+    let rows = table::rows(&text, is_header).map_err(|it| vec![it])?;
+    let [(first, headers), rows @ ..] = &rows[..] else {
         return Err(vec!["the file is empty".to_owned()]);
     };
     let columns = Columns::of(headers, options).map_err(|it| vec![it])?;
+    check_table(headers, rows, &columns, is_header).map_err(|it| vec![it])?;
     let mut notes = Vec::from_iter(note);
+    notes.extend(
+        (*first > 1).then(|| format!("the rows above the header in row {first} were ignored")),
+    );
     notes.push(format!(
         "users: {}, with the usernames in column {:?}",
         rows.len(),

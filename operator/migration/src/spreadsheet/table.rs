@@ -2,7 +2,11 @@
 
 use encoding_rs::{Encoding, UTF_8, UTF_16BE, UTF_16LE, WINDOWS_1252};
 
-const SEPARATORS: [u8; 4] = *b"|\t;,";
+const SEPARATORS: [char; 4] = ['|', '\t', ';', ','];
+/// The header is among this many rows that are not blank.
+const HEADER_WITHIN: usize = 10;
+/// The significant digits of a number in a spreadsheet program.
+const DIGITS_KEPT: usize = 15;
 
 /// A row that is not blank, with its number in a spreadsheet program.
 pub(super) type Row = (usize, Vec<String>);
@@ -34,22 +38,62 @@ pub(super) fn decode(
     Ok((text.into_owned(), (used == WINDOWS_1252 && label.is_none()).then(|| note.to_owned())))
 }
 
-/// Splits a file at the separator that is most frequent in its header.
-pub(super) fn rows(text: &str) -> Result<Vec<Row>, String> {
+/// The parts of the text that are not in quotes.
+fn unquoted(text: &str) -> impl Iterator<Item = &str> {
+    text.split('"').step_by(2)
+}
+
+/// The cells of a line, with their quotes.
+fn cells(line: &str, separator: char) -> impl Iterator<Item = &str> {
+    let mut is_quoted = false;
+    line.split(move |it| {
+        is_quoted ^= it == '"';
+        it == separator && !is_quoted
+    })
+}
+
+/// The number of cells with a letter or digit.
+pub(super) fn filled<'a>(cells: impl IntoIterator<Item = &'a str>) -> usize {
+    cells.into_iter().filter(|it| it.contains(char::is_alphanumeric)).count()
+}
+
+/// The header and the rows below it, split at the separator that is most frequent in the header.
+///
+/// The header is the first row with a cell that `is_header`, if only narrower rows such as a title
+/// are above it. Otherwise it is the first row.
+pub(super) fn rows(text: &str, is_header: impl Fn(&str) -> bool) -> Result<Vec<Row>, String> {
     let text = text.replace("\r\n", "\n").replace('\r', "\n");
     // Excel may name the separator in a first line that it does not show.
     let declared =
         text.strip_prefix("sep=").and_then(|it| it.split_once('\n')).filter(|it| it.0.len() == 1);
-    let text = declared.map_or(&*text, |it| it.1);
-    let header = text.lines().find(|line| !line.trim().is_empty()).unwrap_or_default();
-    let count = |separator: &u8| {
-        header.split('"').step_by(2).flat_map(str::bytes).filter(|it| it == separator).count()
+    let lines = Vec::from_iter(declared.map_or(&*text, |it| it.1).split_inclusive('\n'));
+    let separator_of = |line: &str| {
+        let count = |separator: &char| unquoted(line).flat_map(|it| it.matches(*separator)).count();
+        let declared = declared.and_then(|it| it.0.chars().next());
+        declared.or(SEPARATORS.into_iter().max_by_key(count)).unwrap_or(',')
     };
-    let separator =
-        declared.map(|it| it.0.as_bytes()[0]).or(SEPARATORS.into_iter().max_by_key(count));
-    let mut builder = csv::ReaderBuilder::new();
-    builder.delimiter(separator.unwrap_or(b',')).has_headers(false).flexible(true);
-    let (mut rows, mut number) = (Vec::new(), 0);
+    let mut first = (0..lines.len()).filter(|at| filled([lines[*at]]) > 0).take(HEADER_WITHIN);
+    let named =
+        first.clone().find(|at| cells(lines[*at], separator_of(lines[*at])).any(&is_header));
+    let has_titles = |at: &usize| {
+        let width = |line: &str| filled(cells(line, separator_of(lines[*at])));
+        lines[..*at].iter().all(|line| width(line) < width(lines[*at]).max(2))
+    };
+    let Some(mut number) = named.filter(has_titles).or(first.next()) else { return Ok(Vec::new()) };
+    let (separator, mut text) = (separator_of(lines[number]), lines[number..].concat());
+    // A space after each separator of the header belongs to the separator.
+    let spaced = format!("{separator} ");
+    if unquoted(lines[number])
+        .all(|it| it.matches(separator).count() == it.matches(&spaced).count())
+    {
+        let parts = text.split('"').enumerate().map(|(at, part)| match at % 2 {
+            0 => part.replace(&spaced, &spaced[..1]),
+            _ => part.to_owned(),
+        });
+        text = Vec::from_iter(parts).join("\"");
+    }
+    let (mut builder, mut rows) = (csv::ReaderBuilder::new(), Vec::new());
+    builder.delimiter(separator as u8).has_headers(false).flexible(true);
     for record in builder.from_reader(text.as_bytes()).records() {
         let record = record.map_err(|error| error.to_string())?;
         // The reader skips empty lines, which a spreadsheet shows as rows.
@@ -75,6 +119,18 @@ pub(super) fn is_rounded(text: &str) -> bool {
     text.to_ascii_uppercase().split_once("E+").is_some_and(|(mantissa, exponent)| {
         is_digits(exponent) && mantissa.splitn(2, ['.', ',']).all(is_digits)
     })
+}
+
+/// The first row with a number that was rounded to 15 digits, as in `89440000123456700000`. One
+/// number can end in zeros by chance, so all the long numbers of the column must.
+pub(super) fn first_truncated(rows: &[Row], column: usize) -> Option<usize> {
+    let mut tails = rows.iter().filter_map(|(number, cells)| {
+        let cell = cells.get(column)?.trim();
+        let is_number = cell.bytes().all(|it| it.is_ascii_digit()) && !cell.starts_with('0');
+        (is_number && cell.len() > DIGITS_KEPT).then(|| (*number, &cell[DIGITS_KEPT..]))
+    });
+    let is_truncated = tails.clone().all(|(_, tail)| tail.bytes().all(|it| it == b'0'));
+    tails.next().filter(|_| is_truncated).map(|it| it.0)
 }
 
 /// Checks a row against the header, which has `count` cells.

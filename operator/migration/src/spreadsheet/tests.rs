@@ -15,8 +15,10 @@ fn a_file_gives_the_same_users_however_it_was_saved() {
         let text = lines.join(end);
         let utf16 =
             |text: &str, bytes: fn(u16) -> [u8; 2]| text.encode_utf16().flat_map(bytes).collect();
-        let variants: [Vec<u8>; 7] = [
+        let variants: [Vec<u8>; 9] = [
             text.clone().into(),
+            format!("\"Pumps, May\"{separator}{end}{separator}{end}{end}{text}").into(),
+            text.replace(&format!("\"{separator}"), &format!("\"{separator} ")).into(),
             format!("\u{feff}{text}{end}").into(),
             format!("sep={separator}{end}{}", text.replace("Serial No.", "SERIAL_NO")).into(),
             encoding_rs::WINDOWS_1252.encode(&text).0.into(),
@@ -49,6 +51,7 @@ fn every_form_of_serial_number_is_kept_in_a_valid_manifest() {
         "Ü 1/2",
         "0x1F",
         "2027-01-05",
+        "1234567890123450",
         &"9".repeat(100),
     ];
     let file = format!("serial,batch\n=\"0042\",1\n{},true", serials.join(",null\n"));
@@ -80,6 +83,11 @@ fn an_error_names_the_row_and_the_cause() {
         ("serial|note\na|\"5 inch\nb|x\n", "row 2: a quoted cell continues"),
         ("a1,x\na2,y\n", "add a header row"),
         ("PK\u{3}\u{4}", "save it as CSV"),
+        ("Pumps, north\n\nserial;site\na;x\na;y\n", "row 5: the username \"a\" is also in row 4"),
+        ("Device;\nserial;site\na;x\n", "row 2: it looks like the header"),
+        ("a1,pump\na2,device\na3,pump\n", "add a header row"),
+        ("serial\n7\n89440000123456700000\n", "row 3: the spreadsheet seems to have rounded"),
+        ("serial,password\na, x\n", "row 2: the password"),
         ("serial\n", "only a header row"),
     ] {
         let error = read(file.as_bytes()).unwrap_err();
