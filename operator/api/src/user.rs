@@ -138,7 +138,7 @@ pub struct MqttUserStatus {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub certificate: Option<CertificateReport>,
     /// Ready, CredentialsIssued and Enforced. CertificateRenewed is a warning, present only while it
-    /// is False.
+    /// is False. PasswordOverlap is present while a previous password is valid.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["type"]))]
     pub conditions: Vec<Condition>,

@@ -48,7 +48,9 @@ fn external_ca_ids(data: &SecretData) -> Vec<String> {
     std::iter::once(&authority.current).chain(&authority.next).map(source).collect()
 }
 
-fn has_intermediates(data: &SecretData) -> bool {
+/// Whether an external CA Secret has an intermediate for each purpose, instead of one CA.
+#[must_use]
+pub fn has_intermediates(data: &SecretData) -> bool {
     let has_one = data.contains_key(parent_ca::CERTIFICATE) || data.contains_key(parent_ca::KEY);
     Purpose::ALL.iter().any(|purpose| data.contains_key(&format!("{purpose}.crt")))
         || !has_one && data.contains_key("root.crt")

@@ -56,6 +56,7 @@ pub use dates::{CertificateDates, certificate_dates, next_updates, revocation_li
 pub use device_csr::{Curve, DeviceRequest, ensure_leaf_for_csr};
 pub use enrolment::{EnrolmentCa, EnrolmentCaSpec, reconcile_enrolment_ca};
 pub use error::PkiError;
+pub use external_ca::has_intermediates;
 pub use external_ca::{read_external_ca, share_external_ca};
 pub use hierarchy::Counters;
 pub use internal_certificates::InternalCertificates;

@@ -13,7 +13,7 @@ use operator_core::backup::IdentityImport;
 use operator_core::policy::{Problem, ProblemReason, UserCredential};
 use operator_core::user::credentials::{certificates_since, stored_certificates_since};
 use operator_core::user::orphaned::RESTORED;
-use operator_core::user::rotation::{next_update, stored_credential};
+use operator_core::user::rotation::{next_update, stored_credential, waiting_problem};
 use operator_core::user::{PasswordRequest, SecretData, password_secret, x509_secret};
 use operator_pki::{
     Authority, CertificateFacts, DeviceRequest, LeafRequest, ensure_leaf, ensure_leaf_for_csr,
@@ -39,6 +39,8 @@ pub(crate) struct IssueRequest<'a> {
     pub(crate) existing: Option<&'a SecretData>,
     /// The revoked certificates and keys.
     pub(crate) revoked: &'a List,
+    /// Why no password rotation can start, if none can.
+    pub(crate) overlap_obstacle: Option<ProblemReason>,
 }
 
 /// The desired credentials.
@@ -130,9 +132,11 @@ fn issue_password(
         provided,
         random: random::secure_bytes(),
         now,
+        overlap_obstacle: request.overlap_obstacle,
     })?;
     let (credential, renew_at) = (stored_credential(&data), next_update(&data));
-    Ok(Issued { credential, data, certificate: None, renew_at, problem: None })
+    let problem = waiting_problem(&data, request.overlap_obstacle);
+    Ok(Issued { credential, data, certificate: None, renew_at, problem })
 }
 
 /// Returns a certificate from the cluster's CA: the existing one if it matches and is not due for

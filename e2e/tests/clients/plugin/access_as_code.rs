@@ -8,6 +8,7 @@ use e2e::device::{Device, Identity};
 use e2e::local::LocalUp;
 use e2e::subprocess::eventually;
 use e2e::tunnel::{Credentials, Tunnel};
+use jiff::Timestamp;
 use rumqttc::v5::mqttbytes::v5::SubscribeReasonCode;
 use serde_json::json;
 use test_kit::authorisation::manifest;
@@ -63,6 +64,11 @@ fn validate_checks_manifests_and_expectations_without_a_cluster() -> Result<()> 
     ctl.says("can -f manifests pump-1 publish t/pump-1", 0, &["allows t/%u (only not retained)"])?;
     expect(&EXPECTED.replace("user: pump-1", "user: pmup-1"))?;
     ctl.says(line, 2, &["no MqttUser \"pmup-1\""])?;
+    expect(&EXPECTED.replace("c/pump-1", "c/pump-1, retain: true"))?;
+    ctl.says(line, 2, &["pump-1, c/pump-1: retain applies only to publish"])?;
+    let rotation = "passwordRotation: {revision: 1, overlapUntil: '2030-01-31'}";
+    std::fs::write(dir.path().join("user.yaml"), manifest("MqttUser", "u", rotation))?;
+    ctl.says("validate -f user.yaml", 1, &["passwordRotation.overlapUntil", "a date and time"])?;
     expect(EXPECTED)?;
     std::fs::write(manifests.join("acl.yaml"), acl("nroth", "c/*"))?;
     ctl.says("validate -f manifests", 0, &["has these labels", "* is not a wildcard"])?;
@@ -133,6 +139,10 @@ async fn preview(ctl: &Ctl) -> Result<()> {
         &["No permission changes", "checked: 2."],
     )
     .await?;
+    let cluster = std::fs::read_to_string(ctl.dir().join("manifests/cluster.yaml"))?;
+    let listeners = r#""listeners":[{"name":"other","protocol":"mqtts","port":8884}],"replicas""#;
+    std::fs::write(ctl.dir().join("edit.yaml"), cluster.replace(r#""replicas""#, listeners))?;
+    ctl.says("diff -f edit.yaml", 0, &["does not evaluate the change of spec.listeners\n"])?;
     std::fs::write(ctl.dir().join("edit.yaml"), acl("north", "d/%u"))?;
     ctl.says(
         "diff -f edit.yaml --fail-on-loss",
@@ -184,4 +194,48 @@ async fn rotate(ctl: &Ctl, up: &LocalUp, mut awake: (Device, Tunnel)) -> Result<
     late.0.until_closed(WITHIN).await?;
     ensure!(connect(up, 2, "late", &old).await.is_err());
     moved.0.subscribe("c/pump-1").await.map(drop)
+}
+
+#[test]
+fn a_rotation_waits_for_the_feature_level_and_ends_at_its_deadline() -> Result<()> {
+    let dir = tempfile::tempdir()?;
+    let (_, manifests) = onboard(&dir)?;
+    std::fs::remove_file(manifests.join("acl.yaml"))?;
+    let (cluster, users) = (manifests.join("cluster.yaml"), manifests.join("users.yaml"));
+    let [spec, text] = [&cluster, &users].map(std::fs::read_to_string);
+    let (spec, text) = (spec?.replace(r#""replicas":3"#, r#""replicas":1"#), text?);
+    let cap = r#""brokerConfig":{"cluster":{"feature_level_max":9}},"replicas""#;
+    std::fs::write(&cluster, spec.replace(r#""replicas""#, cap))?;
+    let up = ready_in(dir.path(), &manifests)?;
+    let rotate_until = |time: Timestamp| {
+        let field = format!("spec: {{passwordRotation: {{revision: 1, overlapUntil: '{time}'}}, ");
+        std::fs::write(&users, text.replacen("spec: {", &field, 1))
+    };
+    let status_has = async |part: &str, expected: bool| {
+        up.until(part, WITHIN, async || {
+            let status = up.get("MqttUser", "pump-1")?["status"].to_string();
+            ensure!(status.contains(part) == expected, status);
+            Ok(())
+        })
+        .await
+    };
+    tokio::runtime::Runtime::new()?.block_on(async {
+        let old = password(&up)?;
+        rotate_until("2100-01-01T00:00:00Z".parse()?)?;
+        status_has("requires feature level 10: upgrade", true).await?;
+        ensure!(password(&up)? == old);
+        connect(&up, 0, "early", &old).await?;
+        std::fs::write(&cluster, spec)?;
+        status_has("also valid until 2100-01-01T00:00:00Z", true).await?;
+        let new = password(&up)?;
+        let mut moved =
+            eventually("it connects", WITHIN, async || connect(&up, 0, "moved", &new).await)
+                .await?;
+        let mut late = connect(&up, 0, "late", &old).await?;
+        rotate_until(Timestamp::from_second(Timestamp::now().as_second() + 5)?)?;
+        late.0.until_closed(WITHIN).await?;
+        ensure!(connect(&up, 0, "late", &old).await.is_err());
+        status_has("PasswordOverlap", false).await?;
+        moved.0.subscribe("c/pump-1").await.map(drop)
+    })
 }

@@ -1,5 +1,7 @@
 //! Checks a value against a structural schema: types, bounds, required and unknown fields. Pure.
 
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use serde::Deserialize as _;
 use serde_json::{Map, Value};
 
 use super::Refusal;
@@ -127,6 +129,10 @@ impl Walk {
         }
         if schema["maxLength"].as_u64().is_some_and(|max| length > max) {
             self.refuse(path, format!("must have at most {} characters", schema["maxLength"]));
+        }
+        if schema["format"] == "date-time" && Time::deserialize(&Value::from(text)).is_err() {
+            let example = "such as 2030-01-31T00:00:00Z";
+            self.refuse(path, format!("must be a date and time, {example}, not {text:?}"));
         }
         if let Some(allowed) = schema["enum"].as_array()
             && !allowed.iter().any(|allowed| allowed == text)

@@ -17,9 +17,9 @@ use crate::condition::Obstacle;
 use crate::kinds::{self, Copies, DesiredRecords, ModuleCache, Reports};
 use crate::lenient_decode::unreadable;
 use crate::policy::{
-    CONDITIONS_LEVEL, CompiledPolicy, Compiler, DATED_CERTIFICATES_LEVEL, EnforcedRecords,
-    OwningCluster, PolicyInput, Progress, Provenances, REPLAY_LEVEL, Teams, UserCredential,
-    UserInput, has_conditions,
+    CONDITIONS_LEVEL, CompiledPolicy, Compiler, Cutoffs, DATED_CERTIFICATES_LEVEL, EnforcedRecords,
+    OwningCluster, PolicyInput, ProblemReason, Progress, Provenances, REPLAY_LEVEL, Teams,
+    UserCredential, UserInput, has_conditions,
 };
 
 /// How long status writes wait for a change to propagate, so that an edit costs one write.
@@ -61,8 +61,8 @@ pub struct Driver {
     with_foreign: Option<CompiledPolicy>,
     /// Whether the brokers can refuse certificates that are older than their user.
     supports_cutoffs: bool,
-    /// Whether `compiled` contains certificate cut-off dates.
-    has_cutoffs: bool,
+    /// The users that have a certificate cut-off date in `compiled`.
+    cutoffs: Cutoffs,
     enforced: EnforcedRecords,
     /// The records of the last push, until every serving broker enforces them.
     sent: Option<RecordSet>,
@@ -94,7 +94,7 @@ impl Driver {
             foreign: BTreeMap::new(),
             with_foreign: None,
             supports_cutoffs: false,
-            has_cutoffs: false,
+            cutoffs: Cutoffs::Nobody,
             enforced: EnforcedRecords::default(),
             sent: None,
             coverage: None,
@@ -120,13 +120,9 @@ impl Driver {
             _ if all.any(|metadata| unreadable(metadata).is_some()) => LastRecords::Needed,
             _ => LastRecords::Unknown,
         };
-        self.has_cutoffs = self.needs_cutoffs(cluster);
-        if !self.has_cutoffs {
-            let undated = |UserInput { user, credential }| UserInput {
-                user,
-                credential: credential.without_cutoff(),
-            };
-            users = users.into_iter().map(undated).collect();
+        self.cutoffs = Cutoffs::of(cluster, self.supports_cutoffs);
+        for input in users.iter_mut().filter(|it| !self.cutoffs.applies_to(it.user)) {
+            input.credential = input.credential.clone().without_cutoff();
         }
         let replays = |acl: &&MqttAcl| {
             acl.spec.rules.iter().any(|it| it.actions.contains(&RuleAction::Replay))
@@ -282,7 +278,7 @@ impl Driver {
     pub fn must_compile(&self, cluster: &ValidatedCluster) -> bool {
         self.compiled.is_none()
             || self.last_records == LastRecords::Recalled
-            || self.has_cutoffs != self.needs_cutoffs(cluster)
+            || self.cutoffs != Cutoffs::of(cluster, self.supports_cutoffs)
             || self.compiler.has_providers == cluster.authentication.is_empty()
             || self.compiler.has_service_accounts != cluster.token_audience.is_some()
             || self.compiler.teams != self.teams
@@ -294,15 +290,16 @@ impl Driver {
         levels.any(|(level, why)| self.integrations.below_level_reason(*level) != *why)
     }
 
-    /// An external CA may have issued a certificate before its user existed, so it gets no cut-off
-    /// date.
-    fn needs_cutoffs(&self, cluster: &ValidatedCluster) -> bool {
-        self.supports_cutoffs && cluster.authority_secret.is_none()
+    /// Why no password rotation can start now, if none can.
+    #[must_use]
+    pub fn overlap_obstacle(&self) -> Option<ProblemReason> {
+        self.integrations.unconfirmed_level_reason(CONDITIONS_LEVEL)
     }
 
     /// Records the cluster's feature level, which never decreases. Returns `true` if that affects
-    /// certificate cut-off dates or `Replay`: recompile before the next push.
+    /// certificate cut-off dates, rotations or ACLs: recompile before the next push.
     pub fn update_feature_level(&mut self, observation: &BrokerStatuses) -> bool {
+        let obstacle = self.overlap_obstacle();
         let concerns_revoked = self.revoked.update_feature_level(observation);
         if self.integrations.update_feature_level(observation) || concerns_revoked {
             self.rebuild_desired();
@@ -311,7 +308,7 @@ impl Driver {
         let is_news =
             !self.supports_cutoffs && levels.any(|level| level >= DATED_CERTIFICATES_LEVEL);
         self.supports_cutoffs |= is_news;
-        is_news || self.has_level_gating_changed()
+        is_news || self.has_level_gating_changed() || obstacle != self.overlap_obstacle()
     }
 
     /// Records the revisions that the brokers enforce.

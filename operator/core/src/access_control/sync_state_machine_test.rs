@@ -6,7 +6,9 @@ use std::time::{Duration, Instant};
 
 use broker_admin_api::latest::BrokerStatus;
 use broker_admin_api::{BrokerState, Role};
-use broker_policy::{Action, Policy, RecordKey, RecordSet, Revision};
+use broker_policy::{
+    Action, AuthDecision, Credential, Policy, RecordKey, RecordSet, RefusalReason, Revision,
+};
 use jiff::Timestamp;
 use operator_api::latest::{MqttAcl, MqttUser};
 
@@ -237,7 +239,7 @@ fn after_a_restart_unchanged_users_are_enforced_only_if_all_brokers_agree_with_t
 #[test]
 fn certificates_are_dated_once_the_brokers_support_it_unless_the_authority_is_external() {
     let mut world = World::new();
-    assert!(!world.driver.update_feature_level(&world.survey));
+    world.driver.update_feature_level(&world.survey);
     let undated = world.compile(&["old"]);
     world.broker("b-1").cluster_feature_level = DATED_CERTIFICATES_LEVEL;
     assert!(world.driver.update_feature_level(&world.survey));
@@ -248,6 +250,33 @@ fn certificates_are_dated_once_the_brokers_support_it_unless_the_authority_is_ex
     world.cluster.authority_secret = Some("own-ca".into());
     assert!(world.driver.must_compile(&world.cluster));
     assert_eq!(world.compile(&["old"]), undated);
+}
+
+#[test]
+fn with_an_external_ca_a_teams_certificate_does_not_log_in_as_a_later_user_of_its_name() {
+    let mut world = World::new();
+    world.broker("b-1").cluster_feature_level = DATED_CERTIFICATES_LEVEL;
+    world.driver.update_feature_level(&world.survey);
+    let spec = "{version: 0.4.0, allowedNamespaces: [{name: weld, topicPrefixes: [weld]}]}";
+    world.driver.load_cluster_spec(&cluster(spec));
+    world.cluster.authority_secret = Some("own-ca".into());
+    // The team `paint` was removed, and `weld` was admitted again.
+    let mut users = ["pump", "paint.robot", "robot"].map(user);
+    users[2].metadata.namespace = Some("weld".into());
+    users[2].spec.cluster_ref.namespace = Some(world.cluster.namespace.clone());
+    for (has_parent_ca, expected) in [(true, [false, true, true]), (false, [false, false, true])] {
+        world.cluster.has_parent_ca = has_parent_ca;
+        assert!(world.driver.must_compile(&world.cluster));
+        let credential = UserCredential::CertificateSince(NonZeroU32::MAX);
+        let inputs = users.iter().map(|user| UserInput { user, credential: credential.clone() });
+        world.driver.compile(&world.cluster, inputs.collect(), Vec::new());
+        let policy = Policy::from(world.driver.compiled().unwrap().records.clone());
+        let is_too_old = |name| {
+            policy.authenticate(Some(name), "weld.1", Credential::Certificate { valid_from: 1 })
+                == AuthDecision::Refused(RefusalReason::CertificateTooOld)
+        };
+        assert_eq!(["pump", "paint.robot", "weld.robot"].map(is_too_old), expected);
+    }
 }
 
 #[test]

@@ -83,3 +83,21 @@ fn collect_missing(built: &Value, installed: &Value, path: &str, missing: &mut V
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use operator_api::latest::MqttAcl;
+
+    use super::*;
+
+    #[test]
+    fn a_crd_that_would_drop_the_conditions_of_an_acl_is_reported() {
+        let mut schema = json!(operator_api::crd::<MqttAcl>().spec.versions[0].schema);
+        let schema = &mut schema["openAPIV3Schema"];
+        schema["properties"]["spec"]["properties"].as_object_mut().unwrap().remove("when");
+        let document =
+            json!({"components": {"schemas": {"io.dunlin.mqtt.v1alpha1.MqttAcl": schema}}});
+        let message = MissingFields::of(&document).problem().unwrap().message;
+        assert!(message.contains("lack MqttAcl spec.when: run"), "{message}");
+    }
+}

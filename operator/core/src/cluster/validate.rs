@@ -51,6 +51,8 @@ pub struct ClusterFacts {
     pub cluster_domain: String,
     /// Whether the Secret of `tls.authority.secretName` or `issuerRef` exists.
     pub has_authority_secret: bool,
+    /// Whether that Secret has one CA, and no intermediates for each purpose.
+    pub has_parent_ca: bool,
     /// Whether the Raft group is bootstrapped. Until then there is no feature level to hold.
     pub is_bootstrapped: bool,
     /// The addresses of its Services' load balancers.
@@ -116,6 +118,8 @@ pub struct ValidatedCluster {
     pub metrics_token: Option<SecretKeyRef>,
     /// The Secret with a CA provided by the user or by cert-manager.
     pub authority_secret: Option<String>,
+    /// Whether that CA only signs the operator's intermediates.
+    pub has_parent_ca: bool,
     /// The CA rotation settings.
     pub rotation: operator_api::cluster::Rotation,
     /// The certificate chains selected by SNI.
@@ -281,6 +285,7 @@ fn convert_spec(
         metrics_token: spec.monitoring.token_secret_ref.clone(),
         authority_secret: server_certificates::cert_manager_ca_secret(cluster, facts)
             .or_else(|| spec.tls.authority.secret_name.clone()),
+        has_parent_ca: facts.has_parent_ca,
         rotation: spec.tls.authority.rotation.clone(),
         server_chains: server_certificates::chains(cluster, facts),
         server_names: server_names(cluster, &names, &namespace, facts),

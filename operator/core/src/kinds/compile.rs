@@ -204,6 +204,12 @@ impl Compiler {
         Some(if rises { ProblemReason::Propagating } else { ProblemReason::BrokersTooOld })
     }
 
+    /// As [`Self::below_level_reason`], but a level that is not known yet is not reached.
+    pub(crate) fn unconfirmed_level_reason(&self, level: u32) -> Option<ProblemReason> {
+        let reason = self.below_level_reason(level).unwrap_or(ProblemReason::Propagating);
+        (self.level_reached < level).then_some(reason)
+    }
+
     /// Whether the leader had no records in the last poll.
     pub(crate) fn has_empty_leader(&self) -> bool {
         self.is_new_cluster == Some(true)

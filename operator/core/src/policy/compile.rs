@@ -202,7 +202,7 @@ fn contributions<'a>(
         if let Some(reason) = compiler.unmet_level(CONDITIONS_LEVEL).filter(|_| has_conditions(acl))
         {
             let what = "a condition on the client ID, username, QoS, RETAIN or share name";
-            let effect = "Without it, this MqttAcl allows nothing, and its Deny rules apply to all that it might match";
+            let effect = "Without it, this MqttAcl allows nothing, and its Deny rules apply to all that it might match, but dynamic-security clients keep what their own roles and default access allow";
             facts.problems.push(level_problem(what, CONDITIONS_LEVEL, reason, effect));
             rules.iter_mut().for_each(|rule| rule.when = None);
         }
@@ -225,7 +225,7 @@ fn contributions<'a>(
         all_facts.insert(name, facts);
     }
     let groups = contributions.iter().flat_map(|it| it.subjects.groups.iter().cloned()).collect();
-    contributions.iter_mut().for_each(|it| it.subjects.add_accounts(&groups));
+    contributions.iter_mut().for_each(|it| it.subjects.add_implied_groups(&groups));
     (contributions, all_facts)
 }
 

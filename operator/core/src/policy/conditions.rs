@@ -18,12 +18,7 @@ pub(super) fn conditions_for(
 ) -> Option<Box<Conditions>> {
     let when = when?;
     let levels = when.qos.iter().flatten().copied();
-    let share = match (&when.share_name, when.shared) {
-        (Some(name), _) => Share::Named(name.clone()),
-        (None, Some(true)) => Share::Shared,
-        (None, Some(false)) => Share::Unshared,
-        (None, None) => Share::Any,
-    };
+    let share = Share::new(when.shared, when.share_name.clone());
     match action {
         RuleAction::Publish => Conditions::new(flags_matching(levels, when.retain), Share::Any),
         RuleAction::Subscribe => Conditions::new(flags_matching(levels, None), share),

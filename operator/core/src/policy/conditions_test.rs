@@ -2,13 +2,14 @@
 
 use broker_policy::external_user::ExternalUser;
 use broker_policy::preview::{Example, PermissionChanges};
-use broker_policy::{Action, Authorizer, Policy};
+use broker_policy::{Action, Authorizer, Client, GroupMembership, Policy, Record};
 use mqtt_protocol::topic::covers;
 use mqtt_protocol::types::QoS;
 use operator_api::acl::RuleAction;
 use operator_api::latest::{AclConditions, MqttAcl, Subject};
 use proptest::prelude::*;
 use proptest::sample::select;
+use serde_json::json;
 
 use super::property_test::{naive, objects, question};
 use super::test_support::{Objects, facts};
@@ -212,17 +213,46 @@ fn a_selector_covers_external_users_but_never_those_of_another_namespace() {
 }
 
 #[test]
-fn the_preview_shows_the_loss_of_a_selector_that_matches_nobody_now() {
-    let acl = "{kind: MqttAcl, metadata: {name: a}, spec: {clusterRef: {name: fleet}, subjects: [{clientID: dev-*}], rules: [{effect: Allow, actions: [Publish], topics: [dev]}]}}";
-    let mut changes = PermissionChanges::default();
-    let before = Objects::from_yaml(acl);
-    changes.add_users(&before.policy(), &Objects { acls: Vec::new(), ..before.clone() }.policy());
-    let found = changes
-        .finish()
-        .permissions
-        .into_iter()
-        .map(|it| (it.permission.gained, it.permission.topic));
-    assert_eq!(Vec::from_iter(found), [(false, "dev".to_owned())]);
+fn a_held_back_deny_overrides_what_an_mqtt_acl_allows_a_dynamic_security_client() {
+    let acl = |name, subject, effect| {
+        format!(
+            "{{kind: MqttAcl, metadata: {{name: {name}}}, spec: {{clusterRef: {{name: fleet}}, subjects: [{subject}], rules: [{{effect: {effect}, actions: [Publish], topics: [t]}}]}}}}\n"
+        )
+    };
+    let acls = [acl("a", "{clientID: c}", "Deny"), acl("b", "{group: g}", "Allow")];
+    let mut objects = Objects::from_yaml(&acls.join("---\n"));
+    objects.settings =
+        serde_yaml::from_str("{dynamicSecurityAdministrators: [{user: x}]}").unwrap();
+    let groups = vec![GroupMembership::new("g")];
+    let member = Record::Client(Client { username: "d".into(), groups, ..Client::default() });
+    for level in [9, 10] {
+        let records = objects.compile_with(&mut Compiler::default().at_level(Some(level))).records;
+        let policy = Policy::from(records.with_changes(vec![member.clone()], Vec::new()).unwrap());
+        let may =
+            ["c", "other"].map(|id| policy.authorizer(Some("d"), id).allows(Action::Publish, "t"));
+        assert_eq!(may, [false, level == 10]);
+    }
+}
+
+#[test]
+fn the_preview_shows_the_changes_for_a_selector_that_matches_nobody_now() {
+    let policy = |effect: &str| {
+        match effect {
+        "" => Objects::default().policy(),
+        _ => Objects::from_yaml(&format!("{{kind: MqttAcl, metadata: {{name: a}}, spec: {{clusterRef: {{name: fleet}}, subjects: [{{clientID: dev-*}}], when: {{qos: [1], retain: true}}, rules: [{{effect: {effect}, actions: [Publish], topics: [dev]}}]}}}}")).policy(),
+    }
+    };
+    for (before, after, gained) in
+        [("Allow", "", false), ("", "Deny", false), ("Allow", "Deny", false), ("Deny", "", true)]
+    {
+        let mut changes = PermissionChanges::default();
+        changes.add_users(&policy(before), &policy(after));
+        let found = changes.finish().permissions;
+        let found = Vec::from_iter(found.iter().map(|it| (&it.permission, it.users.count)));
+        let conditions = json!({"qos": [1], "retain": true});
+        let expected = json!({"gained": gained, "action": "Publish", "topic": "dev", "conditions": conditions});
+        assert_eq!(json!(found), json!([[expected, 1]]), "{before} to {after}");
+    }
 }
 
 #[test]

@@ -6,9 +6,10 @@ use std::num::NonZeroU32;
 use broker_policy::password::{Argon2Cost, GENERATED_ITERATIONS};
 use broker_policy::{Digest, PasswordError, PasswordHash};
 use jiff::Timestamp;
-use operator_api::latest::MqttUser;
+use operator_api::latest::{AccessObject as _, MqttUser};
 
 use super::{OWNED_RECORDS_LEVEL, Problem, ProblemReason, UserCredential};
+use crate::cluster::ValidatedCluster;
 
 const SALT_BYTES: usize = 16;
 /// The feature level required for `$emqx$` password hashes.
@@ -23,6 +24,41 @@ const OLDER_BY_MAX: i64 = 600;
 /// means that a Secret was lost, so earlier certificates also belong to this user.
 const FIRST_WITHIN: i64 = 600;
 
+/// The users that refuse certificates older than themselves.
+///
+/// With an external CA, a deleted user's certificates are revoked instead, except a team's.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Cutoffs {
+    /// The brokers are too old.
+    Nobody,
+    /// The owner holds the `client` intermediate, and may issue a certificate before its user exists.
+    Teams,
+    /// Also the owner's users with a name that a removed team's user may have had.
+    TeamNames,
+    /// The operator manages the CA.
+    Everybody,
+}
+
+impl Cutoffs {
+    pub(crate) const fn of(cluster: &ValidatedCluster, is_supported: bool) -> Self {
+        match cluster.authority_secret {
+            _ if !is_supported => Self::Nobody,
+            None => Self::Everybody,
+            Some(_) if cluster.has_parent_ca => Self::TeamNames,
+            Some(_) => Self::Teams,
+        }
+    }
+
+    pub(crate) fn applies_to(self, user: &MqttUser) -> bool {
+        match self {
+            Self::Nobody => false,
+            Self::Teams => user.team().is_some(),
+            Self::TeamNames => user.username().contains('.'),
+            Self::Everybody => true,
+        }
+    }
+}
+
 impl UserCredential {
     /// Accepts certificates no older than the user's `first`, if that date is known.
     #[must_use]
@@ -31,8 +67,8 @@ impl UserCredential {
         second.and_then(NonZeroU32::new).map_or(Self::Certificate, Self::CertificateSince)
     }
 
-    /// Excludes certificates issued to an earlier user with the same name. Use only with an
-    /// operator-managed CA, which never issues before the user exists.
+    /// Excludes certificates issued to an earlier user with the same name. This assumes that
+    /// no certificate is issued before its user exists.
     #[must_use]
     pub fn with_creation_cutoff(self, user: &MqttUser) -> Self {
         let first = match self {

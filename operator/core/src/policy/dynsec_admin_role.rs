@@ -38,12 +38,6 @@ pub(super) fn role() -> Record {
         AclType::SubscribePattern,
         AclType::UnsubscribePattern,
     ]
-    .map(|acl_type| Acl {
-        acl_type,
-        topic: "$CONTROL/#".into(),
-        priority: 0,
-        allow: true,
-        conditions: None,
-    });
+    .map(|acl_type| Acl::new(acl_type, "$CONTROL/#", true));
     Record::Role(Role { acls: acls.into(), ..Role::new(ROLE) })
 }

@@ -68,6 +68,7 @@ use operator_api::latest::{MqttAcl, MqttUser};
 pub use change_detection::{InputFingerprints, SourceChange};
 pub use compile::{Compiler, compile};
 pub(crate) use conditions::has_conditions;
+pub(crate) use credential::Cutoffs;
 pub use credential::{
     DATED_CERTIFICATES_LEVEL, PasswordOrigin, hash_password, provided_hash, salt_of_user,
 };
@@ -76,6 +77,7 @@ pub use last_editor::{Editor, SOURCE_ANNOTATION};
 pub use problem::{Problem, ProblemReason, Remedy};
 pub(crate) use provenance::OwningCluster;
 pub use provenance::Provenances;
+pub(crate) use rule::level_problem;
 pub use rule_lookup::{acl_of_role, rule_of_entry};
 pub use shadowed_rules::{Conflict, RuleRef};
 pub use teams::{Rejected, Teams};
@@ -100,7 +102,7 @@ pub const OWNED_RECORDS_LEVEL: u32 = 4;
 pub(crate) const REPLAY_LEVEL: u32 = 8;
 
 /// The feature level required for ACL conditions and password rotations.
-pub(crate) const CONDITIONS_LEVEL: u32 = 10;
+pub const CONDITIONS_LEVEL: u32 = 10;
 
 /// The role that an MqttAcl compiles to.
 pub fn role_name(namespace: &str, acl: &str) -> String {
@@ -183,6 +185,8 @@ pub struct UserFacts {
     pub editor: Editor,
     /// Whether the policy has a record for it.
     pub has_record: bool,
+    /// When its previous password ends, in Unix seconds, during a rotation.
+    pub overlap_until: Option<u64>,
     /// Validation errors.
     pub problems: Vec<Problem>,
 }

@@ -147,7 +147,7 @@ pub(super) fn mistake_notes(rules: &[ValidRule<'_>]) -> impl Iterator<Item = Str
 }
 
 /// The problem of a feature that the brokers lack the `level` for.
-pub(super) fn level_problem(
+pub(crate) fn level_problem(
     what: &str,
     level: u32,
     reason: ProblemReason,

@@ -15,7 +15,7 @@ use super::problem::{Problem, ProblemReason};
 use super::teams::{self, group_name};
 use super::users::CompiledUser;
 use super::validate_names_topics::{check_client_id, check_external_group, check_pattern};
-use super::{CONDITIONS_LEVEL, Compiler, PolicyInput};
+use super::{CONDITIONS_LEVEL, Compiler, PolicyInput, ROLE_PREFIX};
 
 /// A team's namespace; `None` for the cluster's.
 type Team<'a> = Option<&'a str>;
@@ -44,6 +44,8 @@ pub(super) struct Subjects {
     pub(super) groups: BTreeSet<String>,
     /// The namespaces that are selected as a whole.
     namespaces: BTreeSet<String>,
+    /// Whether the groups that dynamic-security clients can join are all selected.
+    has_all_groups: bool,
     /// Whether anonymous clients are included.
     pub(super) anonymous: bool,
     /// Whether the groups may have members other than `users`.
@@ -55,9 +57,12 @@ impl Subjects {
         self.users.is_empty() && !self.anonymous && !self.external_users
     }
 
-    /// Adds the ServiceAccounts among these `groups` whose namespace is selected as a whole.
-    /// Otherwise a team could avoid a Deny by logging in with a new one.
-    pub(super) fn add_accounts(&mut self, groups: &BTreeSet<String>) {
+    /// Adds those of all MqttAcls' `groups` that are selected without their names. Otherwise a team
+    /// could avoid a Deny with a new ServiceAccount, and a dynamic-security client through a group.
+    pub(super) fn add_implied_groups(&mut self, groups: &BTreeSet<String>) {
+        if self.has_all_groups {
+            self.groups.extend(groups.iter().filter(|it| !it.starts_with(ROLE_PREFIX)).cloned());
+        }
         for namespace in &self.namespaces {
             let start = service_account::group(namespace, "");
             let accounts = groups.range(start.clone()..).take_while(|it| it.starts_with(&start));
@@ -223,6 +228,7 @@ impl<'a> Directory<'a> {
             subjects.users.extend(users);
             subjects.namespaces.insert(team.unwrap_or(self.input.namespace).to_owned());
             subjects.groups.extend(team.is_none().then(|| EVERYONE.to_owned()));
+            subjects.has_all_groups |= team.is_none() && self.input.settings.has_dynamic_security();
             subjects.anonymous |=
                 team.is_none() && pattern.is_none() && self.anonymous_group.is_some();
         } else {

@@ -80,6 +80,7 @@ pub(super) fn compile_users<'a>(input: &PolicyInput<'a>, compiler: &Compiler) ->
         } else {
             let mut client = compile_client(candidate, &username, &mut facts.problems);
             facts.problems.extend(hold_back_rotation(&mut client, compiler));
+            facts.overlap_until = client.previous_password.as_ref().map(|it| it.until);
             if let Some(problem) = teams.reserved_prefix_problem(candidate.user, &username) {
                 facts.problems.insert(0, problem);
                 let Client { username, disabled, .. } = client;
@@ -170,7 +171,7 @@ fn compile_client(input: &UserInput<'_>, username: &str, problems: &mut Vec<Prob
     client
 }
 
-/// Brokers that can hold only one password keep the one that the devices have.
+/// No rotation starts on brokers that can hold only one password, but a restored Secret may have one.
 fn hold_back_rotation(client: &mut Client, compiler: &Compiler) -> Option<Problem> {
     let reason = compiler.unmet_level(CONDITIONS_LEVEL)?;
     let previous = client.previous_password.take()?;

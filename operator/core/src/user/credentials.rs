@@ -56,6 +56,8 @@ pub struct PasswordRequest<'a> {
     pub random: [u8; PASSWORD_RANDOM_BYTES],
     /// The time.
     pub now: Timestamp,
+    /// Why the brokers cannot hold two passwords of a user, if they cannot.
+    pub overlap_obstacle: Option<ProblemReason>,
 }
 
 /// Builds a password user's Secret. This is idempotent: an existing password is kept, and so is its
@@ -66,7 +68,14 @@ pub struct PasswordRequest<'a> {
 pub fn password_secret(request: &PasswordRequest<'_>) -> Result<SecretData, Problem> {
     let mut data =
         current_password(request, Rotation::is_requested(request.user, request.existing))?;
-    Rotation::update(request.user, request.existing, &mut data, request.now);
+    let waits = Rotation::must_wait(request, &data);
+    if let Some(existing) = request.existing.filter(|_| waits) {
+        for key in [PASSWORD, PASSWORD_HASH, SCRAM] {
+            data.remove(key);
+            data.extend(existing.get(key).map(|value| (key.to_owned(), value.clone())));
+        }
+    }
+    Rotation::update(request, &mut data, waits);
     Ok(data)
 }
 
@@ -293,7 +302,7 @@ fn name(user: &MqttUser) -> &str {
 }
 
 #[cfg(test)]
-mod tests {
+pub(super) mod tests {
     use super::*;
     use crate::cluster::fixture::validated;
 
@@ -303,7 +312,10 @@ mod tests {
         user
     }
 
-    fn request<'a>(user: &'a MqttUser, existing: Option<&'a SecretData>) -> PasswordRequest<'a> {
+    pub(in crate::user) fn request<'a>(
+        user: &'a MqttUser,
+        existing: Option<&'a SecretData>,
+    ) -> PasswordRequest<'a> {
         PasswordRequest {
             user,
             cluster_id: "01K",
@@ -313,6 +325,7 @@ mod tests {
             provided: None,
             random: [7; PASSWORD_RANDOM_BYTES],
             now: Timestamp::UNIX_EPOCH,
+            overlap_obstacle: None,
         }
     }
 

@@ -1,7 +1,8 @@
 //! The state of a password rotation, which the user's Secret stores. Pure.
 //!
 //! A higher `revision` starts a rotation, and so does a new password before the spec's deadline. Only
-//! the deadline ends it, so reverting the edit locks nobody out.
+//! the deadline ends it, so reverting the edit locks nobody out. While the brokers can hold only one
+//! password, the rotation waits, and the password stays as it is.
 
 use broker_policy::PasswordHash;
 use broker_policy::record::PreviousPassword;
@@ -10,9 +11,9 @@ use jiff::{SignedDuration, Timestamp};
 use operator_api::latest::MqttUser;
 use serde::{Deserialize, Serialize};
 
-use super::SecretData;
 use super::credentials::{USERNAME, stored_password};
-use crate::policy::UserCredential;
+use super::{PasswordRequest, SecretData};
+use crate::policy::{CONDITIONS_LEVEL, Problem, ProblemReason, UserCredential, level_problem};
 
 /// The Secret's entry.
 pub(super) const ROTATION: &str = "rotation";
@@ -26,6 +27,9 @@ pub(super) struct Rotation {
     previous: Option<PreviousPassword>,
     /// Whether the deadline was ahead when this was written.
     is_overlapping: bool,
+    /// The deadline of a rotation that could not start.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    waiting_until: Option<u64>,
 }
 
 impl Rotation {
@@ -40,18 +44,33 @@ impl Rotation {
             && own_password(existing).is_some()
     }
 
+    /// Whether the password must not become the one in `data` yet. A deadline that has passed
+    /// during the wait gave the devices no time to change, so it needs an edit.
+    pub(super) fn must_wait(request: &PasswordRequest<'_>, data: &SecretData) -> bool {
+        let PasswordRequest { user, existing, now, overlap_obstacle, .. } = *request;
+        let Some((spec, (old, _))) =
+            user.spec.password_rotation.as_ref().zip(own_password(existing))
+        else {
+            return false;
+        };
+        let is_new = stored_password(data).is_some_and(|(new, _)| new != old);
+        (is_new || Self::is_requested(user, existing))
+            && match seconds(spec.overlap_until.0) {
+                until if until > seconds(now) => overlap_obstacle.is_some(),
+                until => Self::stored(existing).waiting_until == Some(until),
+            }
+    }
+
     /// Applies the user's spec to the stored state, and adds the result to the new Secret `data`.
-    pub(super) fn update(
-        user: &MqttUser,
-        existing: Option<&SecretData>,
-        data: &mut SecretData,
-        now: Timestamp,
-    ) {
+    pub(super) fn update(request: &PasswordRequest<'_>, data: &mut SecretData, waits: bool) {
+        let PasswordRequest { user, existing, now, .. } = *request;
         let (mut next, now) = (Self::stored(existing), seconds(now));
         let (before, after) = (own_password(existing), stored_password(data).map(|it| it.0));
         let is_new = before.as_ref().map(|it| &it.0) != after.as_ref();
         let spec = user.spec.password_rotation.as_ref();
         let wanted = spec.map(|it| seconds(it.overlap_until.0));
+        next.waiting_until = wanted.filter(|_| waits);
+        let spec = spec.filter(|_| !waits);
         let starts = spec.is_some_and(|it| it.revision > next.revision)
             || (is_new && !next.is_overlapping && wanted > Some(now));
         // A return to the previous password swaps the two.
@@ -81,7 +100,7 @@ impl Rotation {
         }
         next.is_overlapping = next.previous.as_ref().is_some_and(|it| now < it.until);
         next.previous.take_if(|it| now >= it.until + KEPT_FOR.as_secs().unsigned_abs());
-        if next.revision > 0 {
+        if next.revision > 0 || waits {
             data.insert(ROTATION.into(), serde_json::to_vec(&next).unwrap_or_default());
         }
     }
@@ -90,6 +109,22 @@ impl Rotation {
 /// Without a username, the Secret is what a deleted user has left, whose password must not return.
 fn own_password(data: Option<&SecretData>) -> Option<(PasswordHash, Option<ScramCredential>)> {
     data.filter(|it| it.contains_key(USERNAME)).and_then(stored_password)
+}
+
+/// Why the rotation in a user's Secret has not started, if it waits.
+#[must_use]
+pub fn waiting_problem(data: &SecretData, obstacle: Option<ProblemReason>) -> Option<Problem> {
+    Rotation::stored(Some(data)).waiting_until?;
+    let (field, effect) = ("spec.passwordRotation", "Until then, the password stays as it is");
+    Some(match obstacle {
+        Some(reason) => level_problem(field, CONDITIONS_LEVEL, reason, effect),
+        None => Problem::new(
+            ProblemReason::InvalidSpec,
+            format!(
+                "{field}.overlapUntil: it passed before the rotation could start; set a later time. {effect}"
+            ),
+        ),
+    })
 }
 
 /// Ends the overlap of a credential whose Secret cannot be updated. Returns when to check again.
@@ -134,13 +169,14 @@ pub fn next_update(data: &SecretData) -> Option<Timestamp> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::user::{PasswordRequest, password_secret};
+    use crate::user::credentials::tests::request;
+    use crate::user::password_secret;
 
     const DAY: i64 = 86_400;
 
     /// The Secret after a reconcile at second `now`. `spec` has the revision and the deadline.
     fn step(existing: Option<&SecretData>, spec: Option<(u32, i64)>, now: i64) -> SecretData {
-        step_with(existing, spec, now, None).0
+        step_with(existing, spec, now, None, None).0
     }
 
     fn step_with(
@@ -148,23 +184,15 @@ mod tests {
         spec: Option<(u32, i64)>,
         now: i64,
         provided: Option<&[u8]>,
+        overlap_obstacle: Option<ProblemReason>,
     ) -> (SecretData, MqttUser) {
         let at = |second| Timestamp::from_second(second).unwrap();
         let rotation = spec.map(|(revision, until)| serde_json::json!({"revision": revision, "overlapUntil": at(until)}));
         let spec =
             serde_json::json!({"clusterRef": {"name": "fleet"}, "passwordRotation": rotation});
         let user = &MqttUser::new("pump", serde_json::from_value(spec).unwrap());
-        let (random, now) = ([now as u8; 24], at(now));
-        let request = PasswordRequest {
-            user,
-            cluster_id: "01K",
-            uri: "",
-            ca: "",
-            existing,
-            provided,
-            random,
-            now,
-        };
+        let (random, now, base) = ([now as u8; 24], at(now), request(user, existing));
+        let request = PasswordRequest { provided, random, now, overlap_obstacle, ..base };
         (password_secret(&request).unwrap(), user.clone())
     }
 
@@ -220,8 +248,9 @@ mod tests {
 
     #[test]
     fn a_provided_password_overlaps_with_a_used_revision_and_after_a_rollback() {
-        let step =
-            |before, spec, now, text: &str| step_with(before, spec, now, Some(text.as_bytes())).0;
+        let step = |before, spec, now, text: &str| {
+            step_with(before, spec, now, Some(text.as_bytes()), None).0
+        };
         let a = step(None, Some((1, 0)), 1, "a");
         let b = step(Some(&a), Some((1, 100)), 2, "b");
         assert_eq!(admitted(&b, [&a, &b]), [true, true]);
@@ -232,11 +261,39 @@ mod tests {
 
     #[test]
     fn an_overlap_also_ends_while_the_secret_cannot_be_updated() {
-        let (new, user) = step_with(Some(&step(None, None, 1)), Some((1, 100)), 2, None);
+        let (new, user) = step_with(Some(&step(None, None, 1)), Some((1, 100)), 2, None, None);
         let (mut credential, at) =
             (stored_credential(&new), |it| Timestamp::from_second(it).unwrap());
         assert_eq!(expire_overlap(&mut credential, &user, at(99)), Some(at(100)));
         assert_eq!(expire_overlap(&mut credential, &user, at(100)), None);
         assert!(matches!(credential, UserCredential::Password(..)));
+    }
+
+    #[test]
+    fn a_rotation_waits_for_the_feature_level_and_then_for_a_deadline_in_the_future() {
+        let too_old = Some(ProblemReason::BrokersTooOld);
+        for [first, second] in [[None; 2], [Some(&b"a"[..]), Some(b"b")]] {
+            let old = step_with(None, None, 1, first, too_old).0;
+            let mut secret = old.clone();
+            for (now, obstacle, advice) in [
+                (2, too_old, "upgrade all brokers"),
+                (9 * DAY, too_old, "upgrade all brokers"),
+                (9 * DAY, None, "set a later time"),
+            ] {
+                secret = step_with(Some(&secret), Some((1, 100)), now, second, obstacle).0;
+                assert_eq!(stored_credential(&secret), stored_credential(&old));
+                assert_eq!(secret["password"], old["password"]);
+                assert!(waiting_problem(&secret, obstacle).unwrap().message.contains(advice));
+            }
+            assert_eq!(step_with(Some(&secret), None, 3, first, too_old).0, old, "reverted");
+            let new = step_with(Some(&secret), Some((1, 10 * DAY)), 9 * DAY, second, None).0;
+            assert_ne!(new["password"], old["password"]);
+            assert_eq!(
+                (admitted(&new, [&old, &new]), waiting_problem(&new, None)),
+                ([true; 2], None)
+            );
+            let at_once = step_with(Some(&old), Some((1, 0)), 2, second, too_old).0;
+            assert_eq!(admitted(&at_once, [&old, &at_once]), [false, true]);
+        }
     }
 }

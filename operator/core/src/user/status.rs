@@ -65,7 +65,7 @@ fn is_still_healthy(input: &UserStatusInput<'_>) -> bool {
     let generation = input.user.metadata.generation;
     let Some(before) = input.before else { return false };
     let is_sound = input.credentials.is_none()
-        && input.facts.is_some_and(|facts| facts.problems.is_empty())
+        && input.facts.is_some_and(|it| it.problems.is_empty() && it.overlap_until.is_none())
         && matches!(input.enforcement, Enforcement::Enforced { .. });
     is_sound
         && before.observed_generation == generation
@@ -73,7 +73,7 @@ fn is_still_healthy(input: &UserStatusInput<'_>) -> bool {
         && before.certificate.as_ref() == input.certificate
         && before.secret_name.as_ref().is_some_and(|name| *name == input.user.secret_name())
         && has_healthy_conditions(&before.conditions, generation)
-        && before.conditions.iter().all(|condition| condition.type_ != CERTIFICATE_RENEWED)
+        && before.conditions.iter().all(|it| it.type_ != CERTIFICATE_RENEWED && it.type_ != OVERLAP)
         && user_expiry_condition(input.user, before, input.now).is_none()
 }
 
@@ -95,6 +95,8 @@ fn has_healthy_conditions(conditions: &[Condition], generation: Option<i64>) -> 
     })
 }
 
+/// The condition that is present while a user has two passwords.
+const OVERLAP: &str = "PasswordOverlap";
 const ENFORCED: &str = "Enforced";
 const ENFORCED_MESSAGE: &str = "every serving broker enforces it";
 
@@ -136,6 +138,15 @@ pub fn build(input: &UserStatusInput<'_>) -> MqttUserStatus {
     match user_expiry_condition(user, &status, input.now) {
         Some(late) => set_conditions(&mut status.conditions, &[late], generation, input.now),
         None => status.conditions.retain(|condition| condition.type_ != CERTIFICATE_RENEWED),
+    }
+    let until = input.facts.and_then(|it| it.overlap_until?.try_into().ok());
+    match until.and_then(|second| Timestamp::from_second(second).ok()) {
+        Some(until) => {
+            let message = format!("the previous password is also valid until {until}");
+            let overlap = Finding::new(OVERLAP, true, "Rotating", message);
+            set_conditions(&mut status.conditions, &[overlap], generation, input.now);
+        }
+        None => status.conditions.retain(|condition| condition.type_ != OVERLAP),
     }
     if input.credentials.or(invalid).is_some_and(|problem| problem.reason.needs_edit()) {
         mark_stalled(&mut status.conditions);
@@ -212,13 +223,14 @@ mod tests {
         let problem = Problem { reason: ProblemReason::UsernameTaken, message: "taken".into() };
         let sound = UserFacts { has_record: true, ..UserFacts::default() };
         let broken = UserFacts { problems: vec![problem.clone()], ..sound.clone() };
+        let rotating = UserFacts { overlap_until: Some(200), ..sound.clone() };
         let certificate = CertificateReport::default();
         let pending = Enforcement::Pending { reason: "Propagating", message: String::new() };
         let enforced = enforced_by("r1");
         let mut inputs = Vec::new();
         let users = [user(1, None), user(2, None)];
         for user in &users {
-            for facts in [&sound, &broken] {
+            for facts in [&sound, &broken, &rotating] {
                 for enforcement in [&enforced, &pending] {
                     for credentials in [None, Some(&problem)] {
                         for certificate in [None, Some(&certificate)] {

@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
 use broker_admin_api::latest::AccessRequest;
 use broker_admin_api::{AccessAction, AccessDecision, OutsideIdentity, path};
 use broker_policy::{Because, Explanation};
@@ -83,7 +83,7 @@ pub(in crate::ctl) async fn check_access(
     let user = session.user(&args.user).await?;
     let session = &session.in_cluster_namespace(user.as_ref());
     let cluster = session.cluster(user.as_ref().map(|user| &*user.spec.cluster_ref.name)).await?;
-    let request = build_request(args, user.as_ref());
+    let request = build_request(args, user.as_ref())?;
     let decision = query_decision(session, &cluster, &request).await?;
     let acl = match deciding_acl(&decision.explanation) {
         Some((namespace, name)) => {
@@ -104,7 +104,7 @@ pub(in crate::ctl) fn check_in_files(global: &GlobalArgs, args: &CanArgs) -> Res
 
 impl Answer {
     pub(super) fn from_manifests(policy: &DeclaredPolicy, args: &CanArgs) -> Result<Self> {
-        let request = build_request(args, policy.user(&args.user));
+        let request = build_request(args, policy.user(&args.user))?;
         let decision = policy.decide(&request)?;
         let acl = deciding_acl(&decision.explanation)
             .and_then(|(namespace, name)| policy.acl(namespace, name));
@@ -168,7 +168,13 @@ pub(in crate::ctl) fn identity_facts(identity: &OutsideIdentity) -> [(&'static s
     [("Source", identity.source.clone()), ("Groups", or_dash(groups))]
 }
 
-fn build_request(args: &CanArgs, user: Option<&MqttUser>) -> AccessRequest {
+fn build_request(args: &CanArgs, user: Option<&MqttUser>) -> Result<AccessRequest> {
+    let is_publish = matches!(args.action, Action::Publish);
+    ensure!(args.retain.is_none() || is_publish, "retain applies only to publish: remove it");
+    ensure!(
+        args.qos.is_none() || is_publish || matches!(args.action, Action::Subscribe),
+        "qos applies only to publish and subscribe: remove it"
+    );
     let username = user.map_or_else(|| args.user.clone(), MqttUser::username);
     let allowed = user.and_then(|user| user.spec.client_ids.first());
     let ids =
@@ -195,7 +201,7 @@ fn build_request(args: &CanArgs, user: Option<&MqttUser>) -> AccessRequest {
             .map(|source| OutsideIdentity { source, groups: args.groups.clone() }),
     });
     (request.qos, request.retain) = (args.qos, args.retain);
-    request
+    Ok(request)
 }
 
 /// The namespace and name of the MqttAcl that has decided.

@@ -57,10 +57,14 @@ pub(in crate::ctl) async fn diff(session: &Session, args: &DiffArgs) -> Result<C
         name: cluster.name_any(),
     };
     session.progress.set_message("reading the users and ACLs");
-    let Overlay { compiled, mut request } =
+    let Overlay { compiled, mut request, not_evaluated } =
         overlay(session, cluster.clone(), (&declared, &at), args.prune).await?;
     let mut found = Findings::default();
     found.add_policy(&declared, &at, &compiled);
+    if !not_evaluated.is_empty() {
+        let fields = not_evaluated.join(", ");
+        found.warnings.push(format!("{at}: the preview does not evaluate the change of {fields}"));
+    }
     request.watch_seconds = watch.as_secs_f64().ceil() as u32;
     session.progress.set_message(if watch.is_zero() {
         "checking the sessions"
@@ -74,6 +78,7 @@ pub(in crate::ctl) async fn diff(session: &Session, args: &DiffArgs) -> Result<C
     let mut json = json!(preview);
     (json["errors"], json["warnings"], json["loss"]) =
         (json!(found.errors), json!(found.warnings), json!(preview.has_loss()));
+    json["notEvaluated"] = json!(not_evaluated);
     Ok(CommandOutput { text, json, is_success })
 }
 

@@ -10,10 +10,12 @@ use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube::{Resource, ResourceExt as _};
 use operator_api::latest::{AccessObject, MqttAcl, MqttCluster, MqttUser};
-use operator_core::policy::{CompiledPolicy, Teams, UserCredential};
+use operator_core::policy::{
+    CONDITIONS_LEVEL, CompiledPolicy, ProblemReason, Teams, UserCredential,
+};
 use operator_core::user::rotation::stored_credential;
 use operator_core::user::{PasswordRequest, SecretData, password_secret};
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use super::super::command_context::Session;
 use super::super::object_source::Kind as ObjectKind;
@@ -28,6 +30,8 @@ pub(super) struct Overlay {
     /// The policy afterwards, with placeholders for unchanged credentials.
     pub(super) compiled: CompiledPolicy,
     pub(super) request: PreviewRequest,
+    /// The changed fields of the MqttCluster whose effects the preview lacks.
+    pub(super) not_evaluated: Vec<String>,
 }
 
 /// With `prunes`, objects that the manifests lack are deleted from the namespaces that they mention.
@@ -83,7 +87,15 @@ pub(super) async fn overlay(
         new_credentials: changed.into_keys().collect(),
         ..PreviewRequest::default()
     };
-    Ok(Overlay { compiled, request })
+    Ok(Overlay { compiled, request, not_evaluated: other_changes(&before.cluster, &after.cluster) })
+}
+
+fn other_changes(before: &MqttCluster, after: &MqttCluster) -> Vec<String> {
+    let [old, new] = [before, after].map(|it| json!(it.spec));
+    let fields = [&old, &new].into_iter().flat_map(Value::as_object).flat_map(|it| it.keys());
+    let changed = BTreeSet::from_iter(fields.filter(|field| old[field] != new[field]));
+    let others = changed.into_iter().filter(|it| *it != "policy" && *it != "allowedNamespaces");
+    others.map(|field| format!("spec.{field}")).collect()
 }
 
 async fn list<K: ObjectKind + AccessObject>(
@@ -144,6 +156,9 @@ async fn changed_credentials(
     let live: HashMap<_, _> = before.users.iter().map(|it| (it.username(), &it.spec)).collect();
     let cluster_id =
         before.cluster.status.as_ref().and_then(|it| it.cluster_id.as_deref()).unwrap_or_default();
+    let level = before.cluster.status.as_ref().and_then(|it| it.feature_level);
+    let overlap_obstacle =
+        level.filter(|it| *it < CONDITIONS_LEVEL.into()).and(Some(ProblemReason::BrokersTooOld));
     let mut changed = HashMap::new();
     for user in &after.users {
         let Some(old) = live.get(&user.username()) else { continue };
@@ -181,6 +196,7 @@ async fn changed_credentials(
                 provided,
                 random,
                 now,
+                overlap_obstacle,
             };
             let next = password_secret(&request)
                 .ok()

@@ -302,8 +302,14 @@ impl Worker {
             self.credentials.expire_revoked(&revoked);
             self.revocations.revoke_keys(&self.scope, &objects.users, &revoked);
         }
-        let mut batch =
-            self.credentials.next_batch(&self.scope, prepared, &objects.users, handover, &revoked);
+        let (users, obstacle) = (&objects.users, self.driver.overlap_obstacle());
+        let mut batch = self.credentials.next_batch(
+            &self.scope,
+            prepared,
+            users,
+            (handover, &revoked),
+            obstacle,
+        );
         for due in &mut batch {
             due.earlier_hash = self.orphans.all.earlier_hash(&due.user);
         }

@@ -16,6 +16,7 @@ use operator_core::cluster::{ClusterFacts, ClusterNames, Platform, ValidatedClus
 use operator_core::membership::replicas_to_apply;
 use operator_core::rollout::Observed;
 use operator_pki::SecretData;
+use operator_pki::has_intermediates;
 
 use super::super::scope::{ClusterKey, Scope};
 use super::super::{access_control, rollout_limiter};
@@ -25,7 +26,8 @@ use crate::reconcile::certificate_expiry::CertificateSources;
 /// Collects the cluster's inputs other than its spec.
 pub(super) fn facts(scope: &Scope, cluster: &MqttCluster, cluster_id: String) -> ClusterFacts {
     let namespace = cluster.namespace().unwrap_or_default();
-    let secret = external_ca_secret(cluster);
+    let secret = external_ca_secret(cluster).map(|name| ObjectRef::new(&name).within(&namespace));
+    let secret = secret.and_then(|name| scope.caches.given_secrets.get(&name));
     // Volumes older than the object contain a Raft group that an earlier cluster bootstrapped.
     let takes_up =
         ClusterKey::of(cluster).zip(cluster.creation_timestamp()).is_some_and(|(key, made)| {
@@ -46,9 +48,8 @@ pub(super) fn facts(scope: &Scope, cluster: &MqttCluster, cluster_id: String) ->
         },
         cluster_domain: scope.settings.cluster_domain.clone(),
         is_bootstrapped: takes_up || cluster.status.as_ref().is_some_and(|status| status.founded),
-        has_authority_secret: secret.is_some_and(|name| {
-            scope.caches.given_secrets.get(&ObjectRef::new(&name).within(&namespace)).is_some()
-        }),
+        has_authority_secret: secret.is_some(),
+        has_parent_ca: secret.is_some_and(|it| !has_intermediates(&data_of(&it))),
     }
 }
 

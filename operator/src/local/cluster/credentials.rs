@@ -9,7 +9,7 @@ use kube::ResourceExt as _;
 use operator_api::latest::{AccessObject as _, MqttUser};
 use operator_api::user::CertificateReport;
 use operator_core::backup::IdentityImport;
-use operator_core::policy::{Problem, UserCredential};
+use operator_core::policy::{Problem, ProblemReason, UserCredential};
 use operator_core::user::orphaned::{Orphans, restored_by};
 use operator_core::user::rotation::expire_overlap;
 use operator_core::user::stale_credentials::SecretChange;
@@ -37,6 +37,14 @@ pub(super) struct Credentials {
     user: Arc<MqttUser>,
     given: Option<GivenSecret>,
     uri: String,
+    overlap_obstacle: Option<ProblemReason>,
+}
+
+impl Credentials {
+    /// Whether a rotation could start or wait now, unlike when they were issued.
+    fn has_other_obstacle(&self, obstacle: Option<ProblemReason>) -> bool {
+        self.user.spec.password_rotation.is_some() && self.overlap_obstacle != obstacle
+    }
 }
 
 /// The inputs for generating credentials.
@@ -52,6 +60,8 @@ pub(super) struct Request<'a> {
     pub(super) revoked: &'a List,
     /// The credentials of deleted users.
     pub(super) orphans: &'a Orphans,
+    /// Why no password rotation can start, if none can.
+    pub(super) overlap_obstacle: Option<ProblemReason>,
     pub(super) progress: Progress,
     /// Called with the result of each check of a user's Secret.
     pub(super) on_checked: &'a dyn Fn(&MqttUser, SecretChange<'_>),
@@ -80,11 +90,12 @@ impl AllCredentials {
         self.expire_all();
     }
 
-    /// Whether a previous password has reached its deadline.
-    pub(super) fn has_ended_overlap(&self, now: Timestamp) -> bool {
+    /// Whether a rotation may start, or a previous password has reached its deadline.
+    pub(super) fn has_due_rotation(&self, obstacle: Option<ProblemReason>, now: Timestamp) -> bool {
         self.known.values().any(|it| {
-            matches!(it.credential, UserCredential::Rotating(..))
-                && it.renew_at.is_some_and(|at| at <= now)
+            it.has_other_obstacle(obstacle)
+                || matches!(it.credential, UserCredential::Rotating(..))
+                    && it.renew_at.is_some_and(|at| at <= now)
         })
     }
 
@@ -129,6 +140,7 @@ impl AllCredentials {
                 is_same_authority
                     && Arc::ptr_eq(&known.user, user)
                     && known.uri == uri
+                    && !known.has_other_obstacle(request.overlap_obstacle)
                     && known.given.as_ref().map(Arc::as_ptr) == given.as_ref().map(Arc::as_ptr)
                     && known.renew_at.is_none_or(|at| now < at)
             });
@@ -165,6 +177,7 @@ fn issue_credentials(
         uri,
         existing: existing.as_ref(),
         revoked: request.revoked,
+        overlap_obstacle: request.overlap_obstacle,
     };
     let entry = user.given_secret().map(|named| match &given {
         Some(given) => given_entry(user, &named.name, &given.1),
@@ -188,10 +201,10 @@ fn issue_credentials(
     });
     let (credential, problem, certificate, renew_at) = match issued {
         // No retry: only an edit can fix this, and edits trigger a reconcile.
-        Ok(made) if made.problem.is_some() => {
+        Ok(made) if made.problem.is_some() && user.spec.authentication.x509.is_some() => {
             (made.credential, made.problem, made.certificate, None)
         }
-        Ok(made) => (made.credential, None, made.certificate, made.renew_at),
+        Ok(made) => (made.credential, made.problem, made.certificate, made.renew_at),
         Err(problem) => {
             let mut credential = fallback_credential(user, None, existing.as_ref());
             let renew_at = expire_overlap(&mut credential, user, now);
@@ -209,5 +222,14 @@ fn issue_credentials(
         );
     }
     let (user, uri) = (Arc::clone(user), uri.to_owned());
-    Credentials { credential, problem, certificate, renew_at, user, given, uri }
+    Credentials {
+        credential,
+        problem,
+        certificate,
+        renew_at,
+        user,
+        given,
+        uri,
+        overlap_obstacle: request.overlap_obstacle,
+    }
 }

@@ -110,11 +110,12 @@ impl ClusterTask {
         }
         let Some(record) = &self.record else { return Ok(()) };
         let authority = manifest.spec.tls.authority.secret_name.as_ref();
+        let authority = authority.and_then(|name| self.desired.secrets.get(name));
         let facts = ClusterFacts {
             cluster_id: record.cluster_id.clone(),
             is_bootstrapped: record.founded,
-            has_authority_secret: authority
-                .is_some_and(|name| self.desired.secrets.contains_key(name)),
+            has_authority_secret: authority.is_some(),
+            has_parent_ca: authority.is_some_and(|it| !operator_pki::has_intermediates(&it.1)),
             ..ClusterFacts::default()
         };
         let mut cluster = validate(&manifest, &facts)?;
@@ -193,7 +194,8 @@ impl ClusterTask {
     /// Renews certificates and credentials if due, and recompiles the access policy if changed.
     async fn refresh_access_control(&mut self, cluster: &ValidatedCluster) {
         let is_due = self.certificates_at.is_none_or(|at| at.elapsed() >= CERTIFICATES_EVERY);
-        if !is_due && !self.access_control.credentials.has_ended_overlap(now()) {
+        let overlap_obstacle = self.access_control.driver().overlap_obstacle();
+        if !is_due && !self.access_control.credentials.has_due_rotation(overlap_obstacle, now()) {
             return;
         }
         let is_new = self.certificates_at.replace(Instant::now()).is_none();
@@ -213,6 +215,7 @@ impl ClusterTask {
             uris: (&uris.0, &uris.1),
             revoked: &self.known_revocations(),
             orphans: &self.orphans,
+            overlap_obstacle,
             progress: Progress::start(&self.platform.console, &self.scoped_name),
             on_checked: &|user, look| {
                 // Issuers are ignored here, so no key is pinned.
