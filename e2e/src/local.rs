@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
-use anyhow::{Result, bail, ensure};
+use anyhow::{Context, Result, bail, ensure};
 use serde_json::Value;
 use test_kit::Process;
 
@@ -88,6 +88,18 @@ impl LocalUp {
         let state = self.state.to_string_lossy();
         let text = run(&operator, &["local", "get", kind, name, "-o", "json", "--state", &state])?;
         Ok(serde_json::from_str(&text)?)
+    }
+
+    /// The JSON output of a plugin command, whatever its exit code.
+    ///
+    /// # Errors
+    /// The command prints no JSON.
+    pub fn ctl(&self, arguments: &[&str]) -> Result<Value> {
+        let mut command = Command::new(&self.operator);
+        command.args(["ctl", "-o", "json", "--state"]).arg(&self.state).args(arguments);
+        let output = command.output()?;
+        serde_json::from_slice(&output.stdout)
+            .with_context(|| format!("{arguments:?}: {}", String::from_utf8_lossy(&output.stderr)))
     }
 
     /// The addresses of each broker's first listener.

@@ -51,7 +51,6 @@ pub(super) fn query_handlers() -> Vec<QueryHandler> {
     vec![
         QueryHandler::of::<List>(),
         QueryHandler::of::<Describe>(),
-        QueryHandler::of::<super::devices::Dormant>(),
         QueryHandler::of::<Disconnect>(),
         QueryHandler::of::<Delete>(),
     ]

@@ -24,7 +24,9 @@ use super::AdminContext;
 use super::api_error::ApiError;
 
 /// A broker that takes longer is reported as unresponsive.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
+pub(super) const ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
+/// Why an older broker does not answer.
+pub(super) const UNSUPPORTED: &str = "its version does not support this query";
 /// Maximum peer queries in progress, and maximum queued. Further queries are rejected.
 const QUESTIONS_MAX: usize = 64;
 
@@ -149,7 +151,7 @@ pub(super) async fn serve(context: AdminContext, served: Vec<QueryHandler>) {
             Some((served.respond)(context.clone(), actor, question))
         });
         let Some(answer) = answer else {
-            replier.fail("its version does not support this query");
+            replier.fail(UNSUPPORTED);
             continue;
         };
         while answering.try_join_next().is_some() {}

@@ -94,6 +94,7 @@ pub(super) fn query_handlers() -> Vec<QueryHandler> {
         super::overview::query_handlers(),
         super::client_timeline::query_handlers(),
         vec![QueryHandler::of::<super::quorum_recovery::ReplicaQuery>()],
+        super::devices::query_handlers(),
     ];
     areas.into_iter().chain(ALL.iter().map(|kind| handlers_of_kind(*kind).1)).flatten().collect()
 }

@@ -11,44 +11,25 @@
     reason = "a benchmark prints its timings"
 )]
 
-use std::ops::ControlFlow;
+mod fleet;
+
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use broker_core::codec::packet::{
-    Connect, ConnectProperties, Publish, PublishProperties, Subscribe, SubscribeFilter,
-    SubscribeFilters, SubscriptionOptions,
-};
-use broker_core::codec::{Packet, UserProperties, encode};
-use broker_core::engine::{
-    AuthMethod, AuthOutcome, ClaimOutcome, ConnectionOrigin, Effect, Engine, EngineConfig,
-};
+use broker_core::codec::packet::{Publish, PublishProperties};
+use broker_core::codec::{Packet, encode};
+use broker_core::engine::{Engine, EngineConfig};
 use broker_core::policy_preview::PolicyPreview;
-use broker_core::retained::{RetainedMessage, RetainedSearch, RetainedSource};
-use broker_core::types::{Claim, ConnectionId, Millis, PacketId, ProtocolVersion, QoS};
+use broker_core::types::{ProtocolVersion, QoS};
 use broker_policy::client_selector::ClientSelector;
 use broker_policy::preview::PreviewRequest;
 use broker_policy::record::{Conditions, Share, flags_matching};
 use broker_policy::{Acl, AclType, Client, Group, Policy, Record, Role, RoleAssignment};
 
-const NOW: Millis = Millis(1_000);
+use fleet::{NOW, NothingRetained, connect};
+
 /// Number of timed edits. The maximum of each phase is reported.
 const EDITS: u32 = 20;
-
-struct NothingRetained;
-
-impl RetainedSource for NothingRetained {
-    fn for_each_match(
-        &self,
-        _: &str,
-        _: Option<&str>,
-        _: Millis,
-        _: &mut usize,
-        _: &mut dyn FnMut(&RetainedMessage) -> ControlFlow<()>,
-    ) -> RetainedSearch {
-        RetainedSearch::Done
-    }
-}
 
 fn main() {
     let numbers = Vec::from_iter(std::env::args().filter_map(|it| it.parse().ok()));
@@ -61,7 +42,7 @@ fn main() {
     let mut engine =
         Engine::new(EngineConfig::default(), policy.clone(), Arc::new(NothingRetained));
     for number in 0..count {
-        connect(&mut engine, number);
+        connect(&mut engine, number, &mut |_, _| {});
     }
     assert_eq!(engine.counters().subscriptions, 2 * count as u64);
     preview(&engine, &policy);
@@ -138,7 +119,7 @@ fn publish_with_conditions(rules: usize, messages: usize) {
         others.chain(selected("pump-0".into(), (0..rules / 2).map(acl).collect())).chain([user]);
     let policy = Arc::new(Policy::from_records(records).unwrap());
     let mut engine = Engine::new(EngineConfig::default(), policy, Arc::new(NothingRetained));
-    let (connection, mut bytes) = (connect(&mut engine, 0), Vec::new());
+    let (connection, mut bytes) = (connect(&mut engine, 0, &mut |_, _| {}), Vec::new());
     let (qos, properties, payload) = (QoS::AtMostOnce, PublishProperties::default(), &[0; 64]);
     let publish = Publish {
         dup: false,
@@ -179,66 +160,4 @@ fn policy(count: usize) -> Arc<Policy> {
         Record::Client(Client { username: format!("pump-{number}"), roles, ..Client::default() })
     });
     Arc::new(Policy::from_records(clients.chain([role(u32::MAX)])).unwrap())
-}
-
-/// Connects a client that subscribes to its own topics and to the common ones.
-fn connect(engine: &mut Engine, number: usize) -> ConnectionId {
-    let origin = ConnectionOrigin::default();
-    let connection = engine.on_connection_opened(NOW, origin);
-    let name = format!("pump-{number}");
-    let own = format!("fleet/{name}/#");
-    let options = SubscriptionOptions::default();
-    let filter = |filter| SubscribeFilter { filter, options };
-    let filters = [filter(own.as_str()), filter("news/+")];
-    let packets = [
-        Packet::Connect(Connect {
-            is_bridge: false,
-            version: ProtocolVersion::V5,
-            clean_start: true,
-            keep_alive_seconds: 0,
-            properties: ConnectProperties::default(),
-            client_id: &name,
-            will: None,
-            user_name: Some(&name),
-            password: None,
-        }),
-        Packet::Subscribe(Subscribe {
-            packet_id: PacketId::new(1).unwrap(),
-            subscription_id: None,
-            user_properties: UserProperties::NONE,
-            filters: SubscribeFilters::from_slice(&filters),
-        }),
-    ];
-    let mut effects = Vec::new();
-    for packet in packets {
-        let mut bytes = Vec::new();
-        encode(&packet, ProtocolVersion::V5, &mut bytes).unwrap();
-        let _ = engine.receive(NOW, connection, &bytes);
-        loop {
-            engine.take_effects(&mut effects);
-            if effects.is_empty() {
-                break;
-            }
-            for effect in effects.drain(..) {
-                answer(engine, effect);
-            }
-        }
-    }
-    connection
-}
-
-fn answer(engine: &mut Engine, effect: Effect) {
-    match effect {
-        Effect::Authenticate { connection, request } => {
-            let outcome =
-                AuthOutcome::Accepted { username: request.username, proof: AuthMethod::None };
-            engine.on_authenticated(NOW, connection, outcome);
-        }
-        Effect::Claim { connection, .. } => {
-            let outcome = ClaimOutcome::Granted { claim: Claim { term: 1, seq: 1 }, session: None };
-            engine.on_claim(NOW, connection, outcome);
-        }
-        Effect::Interest { seq, .. } => engine.on_interest_confirmed(NOW, seq),
-        _ => {}
-    }
 }

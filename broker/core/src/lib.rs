@@ -18,6 +18,7 @@ pub mod hook_retry;
 pub mod hooks;
 pub mod incremental_scan;
 pub mod interest;
+pub mod loss_reason;
 pub mod memory_budget;
 pub mod message_store;
 mod paged_slab;

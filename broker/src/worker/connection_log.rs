@@ -4,6 +4,7 @@ use std::fmt::Write as _;
 use std::net::SocketAddr;
 
 use broker_core::engine::AuthRequest;
+use broker_core::loss_reason::LossReason;
 use broker_core::types::{ClientId, ProtocolVersion};
 use broker_policy::Action;
 use broker_policy::realm::login_name;
@@ -13,6 +14,7 @@ use broker_services::audit::{self, Attempt, Refused};
 
 static REFUSED: LogRateLimit = LogRateLimit::new("more clients were refused");
 static READERS: LogRateLimit = LogRateLimit::new("more clients had stream read problems");
+static LOSSES: LogRateLimit = LogRateLimit::new("more clients had drops or refusals");
 static DENIED: LogRateLimit = LogRateLimit::new("more clients were not authorised");
 
 /// Unauthenticated clients choose their names, and must not flood the log with them.
@@ -45,6 +47,24 @@ pub(super) fn log_rejected(
             username = username.map(truncate),
             reason,
             "client refused"
+        );
+    }
+}
+
+/// Logs a drop, a refusal or a forced disconnect.
+pub(super) fn log_loss(
+    client_id: &ClientId,
+    reason: LossReason,
+    topic: Option<&str>,
+    detail: &str,
+) {
+    if LOSSES.allows_line() {
+        tracing::info!(
+            client_id = truncate(client_id.as_str()),
+            reason = reason.name(),
+            topic = topic.map(truncate),
+            detail = Some(truncate(detail)).filter(|it| !it.is_empty()),
+            "a message or request of a client failed"
         );
     }
 }

@@ -16,6 +16,7 @@ use super::authentication::{
 };
 use super::connection::{close_after_timeout, linger, write_when_writable};
 use super::connection_log;
+use super::connection_log::log_denied;
 use super::pacing;
 use super::rejections::{QUOTA_USED, Why};
 use super::socket::{Input, Phase, Socket};
@@ -175,6 +176,9 @@ impl Worker {
             }
             Effect::Control(message) => self.submit_control_message(*message),
             Effect::Dropping { client_id } => log_dropping_messages(&client_id),
+            Effect::Loss { client_id, reason, topic, detail } => {
+                connection_log::log_loss(&client_id, reason, topic.as_deref(), &detail);
+            }
             Effect::ReaderTrouble { client_id, filter, what } => {
                 connection_log::log_stream_reader_issue(&client_id, &filter, &what);
             }
@@ -183,8 +187,7 @@ impl Worker {
             }
             Effect::Denied { connection, client_id, username, action, topic } => {
                 let address = connection.and_then(|connection| self.socket(connection)?.address());
-                let username = username.as_deref();
-                connection_log::log_denied(address, &client_id, username, action, &topic);
+                log_denied(address, &client_id, username.as_deref(), action, &topic);
             }
             Effect::Release { client_id, claim } => {
                 self.hub.push(ToHub::Release { worker, client_id, claim });
@@ -369,7 +372,7 @@ impl Worker {
 }
 
 /// Logs that a client is losing messages. Triggered once until its queue has emptied.
-pub(super) fn log_dropping_messages(client_id: &ClientId) {
+fn log_dropping_messages(client_id: &ClientId) {
     tracing::warn!(
         client = client_id.as_str(),
         "messages to this client are dropped: its queue is full"

@@ -9,7 +9,7 @@ use super::STOP_TIMEOUT;
 use super::authentication::AuthMethods;
 use super::connection::accept;
 use super::drain::set_drain_rate;
-use super::flush::log_dropping_messages;
+
 use super::pacing::await_ending_pause;
 use super::state::Worker;
 use broker_cluster::inter_thread::{ToHub, ToWorker};
@@ -150,10 +150,7 @@ impl Worker {
             }
             ToWorker::PublishLocal(messages) => engine.publish_local(now, &messages),
             ToWorker::BarrierPassed(barrier) => engine.on_barrier_passed(now, barrier),
-            ToWorker::SessionDrops(drops) => {
-                drops.dropping.iter().for_each(log_dropping_messages);
-                engine.count_drops(&drops);
-            }
+            ToWorker::SessionDrops(drops) => engine.count_drops(&drops),
             ToWorker::PublishLive(messages) => {
                 messages.iter().for_each(|message| engine.publish_live(now, message));
             }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use broker_admin_api::{Device, DeviceDiagnosis, DevicePage, RefusalKind, path};
+use broker_admin_api::{Device, DeviceDiagnosis, DevicePage, DeviceVerdict, RefusalKind, path};
 use broker_config::RawConfig;
 use broker_core::cluster_state::Feature;
 use broker_policy::{Acl, AclType, Policy, Record};
@@ -45,7 +45,7 @@ fn cluster(size: usize, change: impl Fn(&mut RawConfig)) -> Vec<Broker> {
     let wanted = Policy::from_records(records).unwrap();
     brokers[0].change_policy(&before, &wanted);
     for broker in &brokers {
-        broker.until_feature_level(Feature::DeviceRegistry.level().into());
+        broker.until_feature_level(Feature::DeviceActivity.level().into());
         broker.until_enforced(&wanted.revision().to_string());
     }
     brokers
@@ -112,6 +112,62 @@ fn a_rule_can_select_the_sequence_numbers_of_presence() {
     assert_eq!(numbers[0].abs_diff(numbers[1]), 1);
 }
 
+#[test]
+fn a_failover_raises_one_alert_and_without_a_quorum_no_state_is_known() {
+    let mut brokers = cluster(3, |raw| raw.devices.offline_alert_seconds = 1);
+    let _lost = brokers[0].plain("pump-1");
+    eventually("it is registered", || !devices(&brokers[1], &json!({"online": true})).is_empty());
+    let mut watcher = brokers[1].plain("watcher");
+    watcher.subscribe("$events/presence/pump-1/alert", 0);
+    let mut status =
+        || serde_json::from_slice::<Value>(&watcher.message().1).unwrap()["status"].take();
+    brokers[0].process.kill();
+    assert_eq!(status(), "firing");
+    let _pump = brokers[2].plain("pump-1");
+    assert_eq!(status(), "resolved");
+
+    brokers[2].process.kill();
+    eventually("its state is unknown", || {
+        let (_, text) =
+            brokers[1].call("POST", path::DEVICES_DESCRIBE, r#"{"client_id": "watcher"}"#);
+        let found: DeviceDiagnosis = serde_json::from_str(&text).unwrap();
+        found.verdict == Some(DeviceVerdict::Unknown) && found.headline.contains("quorum")
+    });
+    assert!(devices(&brokers[1], &json!({})).iter().all(|it| it.is_state_unknown));
+}
+
+#[test]
+fn the_owning_broker_tells_a_busy_device_from_one_that_only_pings() {
+    let brokers = cluster(3, |_| {});
+    let [mut busy, mut mute, _idle] = ["busy", "mute", "idle"].map(|it| brokers[0].plain(it));
+    let mut listed = |query: Value| {
+        busy.publish_acknowledged("t", b"1");
+        mute.send(&[0xC0, 0]);
+        Vec::from_iter(devices(&brokers[1], &query).into_iter().map(|it| it.client_id))
+    };
+    eventually("one has sent nothing", || listed(json!({"not_seen_for_seconds": 2})) == ["idle"]);
+    eventually("two are mute", || {
+        listed(json!({"not_published_for_seconds": 2})) == ["idle", "mute"]
+    });
+}
+
+#[test]
+fn a_dead_letter_is_named_until_later_messages_pass_the_rule() {
+    let hot = rule("hot", r#"SELECT payload.t AS t FROM "heat""#, &[&republish("hot", "${t}")]);
+    let broker = Single::started(&format!("[devices]\nenabled = true\n{hot}"));
+    let mut pump = broker.client("pump");
+    for (payload, expected) in
+        [(r#"{"t":0}"#, None), ("warm", Some("rule/hot")), (r#"{"t":1}"#, None)]
+    {
+        eventually(payload, || {
+            pump.publish_acknowledged("heat", payload.as_bytes());
+            let found: DeviceDiagnosis =
+                broker.call("POST", path::DEVICES_DESCRIBE, r#"{"client_id": "pump"}"#);
+            found.device.is_some() && found.rule.as_deref() == expected
+        });
+    }
+}
+
 fn knock(broker: &Broker, client_id: &str, password: &[u8]) {
     Client::plain(broker.process.listener("plain")).connect(client_id, Some("pump"), password);
 }
@@ -152,7 +208,23 @@ fn overflow_queue(broker: &Broker, client_id: &str) {
 /// A client ID, what provokes its refusal, and the expected kind and text.
 type Cause = (&'static str, fn(&Broker, &str), RefusalKind, &'static str);
 
-const CAUSES: [Cause; 11] = [
+const CAUSES: [Cause; 12] = [
+    (
+        "distrust",
+        |it, id| {
+            drop(it.plain(id));
+            eventually(id, || !devices(it, &json!({"search": id, "online": false})).is_empty());
+            let dir = tempfile::tempdir().unwrap();
+            let other = Pki::new(dir.path(), 1);
+            let config =
+                test_kit::certificates::tls_client(other.root_pem().as_ref(), None).unwrap();
+            if let Ok(mut client) = Client::try_secure(it.process.listener("secure"), &config) {
+                let _ = client.try_send(&connect(id, None, b"", true));
+            }
+        },
+        RefusalKind::Connect,
+        "at its last address",
+    ),
     ("tls", with_foreign_certificate, RefusalKind::Connect, "the handshake failed"),
     ("credentials", |it, id| knock(it, id, b"wrong"), RefusalKind::Connect, "wrong password"),
     (

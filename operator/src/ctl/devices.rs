@@ -2,7 +2,7 @@
 
 use anyhow::Result;
 use broker_admin_api::{
-    ClientRequest, Device, DeviceDiagnosis, DevicePage, DeviceQuery, DeviceRefusal, path,
+    ClientRequest, Device, DeviceDiagnosis, DevicePage, DeviceQuery, DeviceVerdict, path,
 };
 use operator_api::latest::MqttCluster;
 use serde_json::json;
@@ -26,10 +26,13 @@ pub(super) struct DevicesArgs {
     /// Only offline devices.
     #[arg(long)]
     offline: bool,
-    /// Only devices that have sent nothing for this long, such as 30m or 24h.
-    #[arg(long, value_name = "DURATION")]
-    not_seen_for: Option<jiff::SignedDuration>,
-    /// Only devices whose latest connection attempt, subscription or message was refused.
+    /// Only devices that have sent nothing for this long, such as 30m or 7d.
+    #[arg(long, value_name = "DURATION", value_parser = crate::args::parse_duration)]
+    not_seen_for: Option<std::time::Duration>,
+    /// Only devices that have not published for this long. Pings do not count.
+    #[arg(long, value_name = "DURATION", value_parser = crate::args::parse_duration)]
+    not_published_for: Option<std::time::Duration>,
+    /// Only devices with a refused connection, subscription or message that has not succeeded since.
     #[arg(long)]
     refused: bool,
     /// Only devices that have not logged in with the new password of their user's rotation.
@@ -45,17 +48,13 @@ pub(super) async fn run_devices(session: &Session, args: &DevicesArgs) -> Result
     let mut query = DeviceQuery::default();
     query.search.clone_from(&args.search);
     query.online = (args.online || args.offline).then_some(args.online);
-    query.not_seen_for_seconds = args.not_seen_for.map_or(0, |it| it.as_secs().unsigned_abs());
+    query.not_seen_for_seconds = args.not_seen_for.unwrap_or_default().as_secs();
+    query.not_published_for_seconds = args.not_published_for.unwrap_or_default().as_secs();
     query.only_refused = args.refused;
     query.only_previous_password = args.previous_password;
     let limit = if args.limit == 0 { usize::MAX } else { args.limit };
     let page = list_devices(&brokers, brokers.most_up_to_date().await?, query, limit).await?;
-    let rows = page.devices.iter().map(|it| {
-        let refusal = it.refusal.as_ref().map(DeviceRefusal::summary);
-        let (user, seen) = (or_dash(it.username.as_ref()), format_age(it.last_seen_ms));
-        [it.client_id.clone(), user, format_state(it), seen, or_dash(refusal)]
-    });
-    let mut text = columns(["CLIENT ID", "USER", "STATE", "LAST SEEN", "LAST REFUSAL"], rows);
+    let mut text = device_table(&page.devices);
     if !page.enabled {
         text += "the device registry is disabled: set spec.brokerConfig.devices.enabled\n";
     } else if page.devices.is_empty() {
@@ -64,6 +63,23 @@ pub(super) async fn run_devices(session: &Session, args: &DevicesArgs) -> Result
         text += &format!("… and {} more: use --search, or --limit 0 for all\n", page.more);
     }
     Ok(CommandOutput { text, json: json!(page), is_success: true })
+}
+
+fn device_table(devices: &[Device]) -> String {
+    let rows = devices.iter().map(|it| {
+        // Older brokers send no headline, and do not say whether a refusal still applies.
+        let refusal = it.refusal.as_ref().and_then(|refusal| match &it.refusal_headline {
+            Some(headline) => it.is_refusal_current.then(|| match &refusal.topic {
+                Some(topic) => format!("{headline} (topic {topic})"),
+                None => headline.clone(),
+            }),
+            None => Some(refusal.summary()),
+        });
+        let (user, seen) = (or_dash(it.username.as_ref()), format_age(it.last_seen_ms));
+        let published = format_published(it);
+        [it.client_id.clone(), user, format_state(it), seen, published, or_dash(refusal)]
+    });
+    columns(["CLIENT ID", "USER", "STATE", "LAST SEEN", "LAST PUBLISHED", "REFUSAL"], rows)
 }
 
 /// Joins pages, up to `limit` devices.
@@ -95,35 +111,61 @@ pub(super) async fn diagnose(
     brokers.post_json(brokers.most_up_to_date().await?, path::DEVICES_DESCRIBE, &request).await
 }
 
-pub(super) fn render_diagnosis(client_id: &str, diagnosis: &DeviceDiagnosis) -> CommandOutput {
-    let DeviceDiagnosis { device, refusal, dormant_subscriptions: dormant, summary, .. } =
+pub(super) fn render_diagnosis(name: &str, diagnosis: &DeviceDiagnosis) -> CommandOutput {
+    let DeviceDiagnosis { device, refusal, dormant_subscriptions: dormant, user_devices, .. } =
         diagnosis;
-    let refused = refusal.iter().map(|it| ("Refused", format_age(it.at_ms)));
+    let of_user = user_devices.first().map(|it| it.client_id.clone());
+    let cause = [
+        ("Client ID", of_user),
+        ("Rule", diagnosis.topic.as_ref().and(diagnosis.rule.clone())),
+        ("Refused", refusal.as_ref().map(|it| format_age(it.at_ms))),
+        ("Next step", diagnosis.next_step.clone()),
+    ];
+    let cause = cause.into_iter().filter_map(|(label, value)| Some((label, printable(&value?))));
     let known = device.iter().flat_map(|it| {
         [
             ("State", format_state(it)),
             ("Last seen", format_age(it.last_seen_ms)),
+            ("Last published", format_published(it)),
             ("User", or_dash(it.username.as_ref())),
             ("Address", or_dash(it.address.as_ref())),
             ("Last disconnect", or_dash(it.disconnect_reason.as_ref())),
         ]
     });
-    let headline = printable(&format!("device/{client_id}: {summary}")) + "\n";
-    let is_success =
-        refusal.is_none() && dormant.is_empty() && device.as_ref().is_some_and(|it| it.online);
+    let (headline, is_success) = match (diagnosis.verdict, &diagnosis.topic) {
+        (Some(verdict), None) => {
+            let rule = diagnosis.rule.as_ref().map(|it| format!(": {it}")).unwrap_or_default();
+            (format!("{}{rule}", diagnosis.headline), verdict == DeviceVerdict::Healthy)
+        }
+        (Some(_), Some(_)) if refusal.is_none() => (diagnosis.headline.clone(), false),
+        (Some(_), Some(topic)) => (format!("{} (topic {topic})", diagnosis.headline), false),
+        (None, _) => (
+            diagnosis.summary.clone(),
+            refusal.is_none() && dormant.is_empty() && device.as_ref().is_some_and(|it| it.online),
+        ),
+    };
     let text = join_sections([
-        headline,
-        facts(refused.chain(known).chain(dormant.iter().map(|it| ("Dormant", printable(it))))),
+        printable(&format!("device/{name}: {headline}")) + "\n",
+        facts(cause),
+        facts(known.chain(dormant.iter().map(|it| ("Dormant", printable(it))))),
+        if user_devices.len() > 1 { device_table(user_devices) } else { String::new() },
     ]);
     CommandOutput { text, json: json!(diagnosis), is_success }
 }
 
+/// A broker that fails takes the time of the last message with it.
+fn format_published(device: &Device) -> String {
+    let is_lost = !device.online && device.disconnect_reason.as_deref() == Some("broker_down");
+    if is_lost { "unknown".to_owned() } else { or_dash(device.last_published_ms.map(format_age)) }
+}
+
 fn format_state(device: &Device) -> String {
-    format!(
-        "{} ({})",
-        if device.online { "online" } else { "offline" },
-        format_age(device.since_ms)
-    )
+    if device.is_state_unknown {
+        return "unknown".to_owned();
+    }
+    let state = if device.online { "online" } else { "offline" };
+    let silent = if device.alerts.iter().any(|it| it == "silent") { ", silent" } else { "" };
+    format!("{state} ({}){silent}", format_age(device.since_ms))
 }
 
 pub(super) fn format_age(millis: u64) -> String {

@@ -138,7 +138,7 @@ fn generate_client_id(user: &MqttUser) -> Result<String> {
     );
     let random = u32::from_le_bytes(crate::random::secure_bytes());
     let prefix = prefix.map(str::to_owned).or_else(|| user.team().map(prefix_of));
-    Ok(format!("{}kubectl-mqtt-{random:08x}", prefix.unwrap_or_default()))
+    Ok(format!("{}{}{random:08x}", prefix.unwrap_or_default(), broker_admin_api::PLUGIN_CLIENT_ID))
 }
 
 fn endpoints(session: &Session, cluster: &MqttCluster, listener: &Listener) -> Vec<BrokerEndpoint> {

@@ -20,6 +20,7 @@ use super::command_context::Session;
 use super::devices::{format_age, list_devices};
 use super::output::{CommandOutput, columns, printable};
 use super::progress::write_stderr;
+use crate::broker_admin::BrokerAdmin as _;
 
 /// Enough for 100,000 rows, which is what local mode can load from one file.
 const FILE_BYTES_MAX: u64 = 32 << 20;
@@ -202,13 +203,10 @@ pub(super) async fn list(session: &Session, args: &ListArgs) -> Result<CommandOu
     let (mut users, cluster) = args.selection.users(session).await?;
     let brokers =
         Brokers::for_cluster(&session.in_cluster_namespace(users.first()), &cluster).await?;
-    let page = list_devices(
-        &brokers,
-        brokers.most_up_to_date().await?,
-        DeviceQuery::default(),
-        usize::MAX,
-    )
-    .await?;
+    let (broker, mut query) = (brokers.most_up_to_date().await?, DeviceQuery::default());
+    // Older brokers list assigned client IDs anyway, and reject the field.
+    query.include_assigned = brokers.admin.status(broker).await?.cluster_feature_level >= 10;
+    let page = list_devices(&brokers, broker, query, usize::MAX).await?;
     ensure!(page.enabled, "the device registry is disabled: set spec.brokerConfig.devices.enabled");
     let mut seen = HashMap::new();
     for device in page.devices {

@@ -7,7 +7,7 @@ use broker_cluster::inter_thread::WorkerReading;
 type Count = fn(&WorkerReading) -> u64;
 
 /// The reasons why messages are dropped. The history's file has this order, so add new ones at the end.
-pub(crate) const DROPS: [(&str, Count); 13] = [
+pub(crate) const DROPS: [(&str, Count); 14] = [
     ("publish_denied", |r| r.engine.dropped.publish_denied),
     ("receive_denied", |r| r.engine.dropped.receive_denied),
     ("queue_full", |r| r.engine.dropped.queue_full),
@@ -21,6 +21,7 @@ pub(crate) const DROPS: [(&str, Count); 13] = [
     ("retained_withheld", |r| r.engine.dropped.retained_withheld),
     ("schema_refused", |r| r.engine.dropped.schema_refused),
     ("extension_refused", |r| r.engine.dropped.extension_refused),
+    ("session_ended", |r| r.engine.dropped.session_ended),
 ];
 
 impl Metrics {

@@ -250,7 +250,10 @@ impl SessionEvents {
         drops.queue_full += more.queue_full;
         drops.publish_denied += more.publish_denied;
         drops.expired += more.expired;
+        drops.session_ended += more.session_ended;
+        drops.not_retained += more.not_retained;
         drops.dropping.extend(more.dropping);
+        drops.denied.extend(more.denied);
         drops.add_undelivered(more.undelivered);
         self.wake.notify_one();
     }

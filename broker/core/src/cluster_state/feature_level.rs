@@ -132,6 +132,9 @@ pub enum Feature {
     LateRetainedCopies,
     /// Broadcasts and bulk cleanups advance in batches of half the size, so publishers wait less.
     ShortBatches,
+    /// The device registry records when devices last published, ends refusals, and raises alerts.
+    DeviceActivity,
+
     /// Records may have ACL conditions, client selectors and previous passwords.
     ConditionalAccess,
 }
@@ -183,6 +186,7 @@ impl Feature {
             | Self::FleetRounds
             | Self::LateRetainedCopies
             | Self::ConditionalAccess
+            | Self::DeviceActivity
             | Self::ShortBatches => 10,
         }
     }

@@ -40,6 +40,11 @@ impl Engine {
         self.counters.limits.retained += u64::from(outcome == CommitOutcome::Refused);
         self.sequencing().resolve_closed_qos2(proposal, outcome == CommitOutcome::Committed);
         let Some(id) = self.proposals.remove(&proposal) else { return };
+        if outcome != CommitOutcome::Failed {
+            let why =
+                (outcome == CommitOutcome::Refused).then_some(super::reason::of_limit::RETAINED);
+            self.deliveries().record_commit(now, id, why);
+        }
         let failure = match outcome {
             CommitOutcome::Committed => None,
             CommitOutcome::Failed => Some(ReasonCode::ImplementationSpecificError),

@@ -144,8 +144,11 @@ impl Engine {
         let is_moved = state.is_some();
         let state = state.or(left).filter(|state| {
             // A different user must not inherit the previous user's queued messages.
-            !pending.clean_start
-                && may_resume(state.username.as_deref(), identity.username.as_deref())
+            let resumes = !pending.clean_start
+                && may_resume(state.username.as_deref(), identity.username.as_deref());
+            self.counters.dropped.session_ended +=
+                if resumes { 0 } else { state.queue.len() as u64 };
+            resumes
         });
         pending.session_present = state.is_some();
         let client_id = pending.client_id.clone();

@@ -9,8 +9,10 @@ use super::reason::Fault;
 use super::{Effect, Engine, Profile};
 use crate::codec::packet::{Disconnect, Packet};
 use crate::connection::{Stage, Will, WillOwner, slot_of};
+use crate::engine::losses::Lost;
 use crate::engine::split_borrows::Registry;
 use crate::engine::trace::Source;
+use crate::loss_reason::LossReason;
 use crate::session::{Session, SessionSlot};
 use crate::topic::is_shared;
 use crate::types::{ConnectionId, Millis, QoS};
@@ -72,7 +74,9 @@ impl Engine {
             let packet = Packet::Disconnect(Disconnect::new(fault.reason_code()));
             self.send_final(slot_of(id), packet, &fault);
         }
-        self.events().record_close(now, id, fault);
+        if let Some((slot, reason, why)) = self.events().record_close(now, id, fault) {
+            self.deliveries().record_loss(now, slot, reason, Lost::Other(None), &why);
+        }
         self.outputs().tap(move |tap| tap.trace_broker_close(id, fault));
         self.report_disconnect(now, id, || disconnect_reason(fault));
         self.close_silently(now, id, will);
@@ -229,6 +233,7 @@ impl Engine {
         let mut left = std::mem::take(&mut session.in_flight).into_inner().take_shared(|_| true);
         let mut queue = std::mem::take(&mut session.queue).into_inner();
         left.extend(queue.take_matching(|delivery| delivery.share.is_some()));
+        self.counters.dropped.session_ended += queue.len() as u64;
         self.sharing().redispatch(now, left);
         Some(session)
     }
@@ -250,7 +255,13 @@ impl Engine {
             || !may_publish(authorizer, publish.topic)
             || !authorizer.allows_flags(Action::Publish, publish.topic, publish.qos, publish.retain)
         {
-            self.counters.dropped.count(super::DropReason::PublishDenied);
+            let reason = LossReason::WillDenied;
+            self.deliveries().record_deferred_loss(
+                (client_id.as_str(), username),
+                reason,
+                publish.topic,
+                "",
+            );
             self.outputs().tap(|tap| {
                 tap.trace_withheld(source, &publish, "its user is not authorised to publish it")
             });

@@ -112,6 +112,8 @@ pub struct Dropped {
     pub no_shared_member: u64,
     /// A retained message was withheld because its publisher is no longer authorised.
     pub retained_withheld: u64,
+    /// It was still queued when its session expired, was deleted or was replaced.
+    pub session_ended: u64,
     /// A schema rejected the message.
     pub schema_refused: u64,
     /// An extension rejected the message or failed on it, for one receiver or all.

@@ -21,6 +21,7 @@ use crate::budget::{Budget, Load, Owner};
 use crate::codec::ReasonCode;
 use crate::codec::packet::Publish;
 use crate::engine::trace::Source;
+use crate::loss_reason::LossReason;
 use crate::personal_data::{has_topic, is_user};
 use crate::router::{Author, Message};
 use crate::session::SessionSlot;
@@ -136,7 +137,13 @@ impl Engine {
         let author = Author { client_id: client_id.as_str(), username };
         let source = Source("a delayed message", client_id.as_str(), username);
         if !author.may_publish(&self.policy, &publish) {
-            self.counters.dropped.count(DropReason::PublishDenied);
+            let reason = LossReason::WillDenied;
+            self.deliveries().record_deferred_loss(
+                (client_id.as_str(), username),
+                reason,
+                publish.topic,
+                "",
+            );
             self.outputs().tap(|tap| {
                 tap.trace_withheld(
                     source,
@@ -168,23 +175,15 @@ impl Delays<'_> {
         slot: SessionSlot,
         publish: &Publish<'_>,
     ) -> (ReasonCode, Option<ProposalId>) {
-        let reason_code = match self.store_delayed(now, slot, publish) {
+        match self.store_delayed(now, slot, publish) {
             Ok(proposal) => {
                 let why = "held until its delay has passed";
                 self.outputs()
                     .tap(|tap| tap.trace_unrouted(slot, publish, TraceVerdict::Queued, why));
-                return (ReasonCode::Success, proposal);
+                (ReasonCode::Success, proposal)
             }
-            Err(reason_code) => reason_code,
-        };
-        if reason_code == ReasonCode::NotAuthorized {
-            self.deliveries().log_denial(slot, Action::Publish, publish.topic);
+            Err(reason_code) => (reason_code, None),
         }
-        self.counters.dropped.count(match reason_code {
-            ReasonCode::NotAuthorized => DropReason::PublishDenied,
-            _ => DropReason::DelayedRefused,
-        });
-        (reason_code, None)
     }
 
     fn store_delayed(

@@ -5,17 +5,17 @@ use super::publish_frame_cache::{
     AliasedTopic, Encoding, append_aliased, append_with_properties, mount_bytes,
 };
 use super::sys::is_broker_sys_topic;
-use super::{Counters, DropReason, Effect, Engine, EngineConfig, Profile};
+use super::{Counters, Engine, EngineConfig, Profile};
 use crate::budget::{Budget, Load};
 use crate::codec::packet::Publish;
 use crate::codec::{PublishHeader, ReceiverProperties};
 use crate::connection::{ClientOutput, ConnectionSlot};
+use crate::engine::losses::Lost;
 use crate::engine::split_borrows::{Deliveries, Outputs};
-use crate::engine::trace::TracedDrop;
 use crate::forward_batch_format::Mark;
+use crate::loss_reason::LossReason;
 use crate::router::Target;
 use crate::session::{Delivery, QueueLimits, Session, SessionSlot, Sessions, Since, WillOrder};
-use crate::state::DropCause;
 use crate::types::{Millis, PacketId, QoS, SubscriptionId};
 
 pub(super) fn queue_limits(config: &EngineConfig) -> QueueLimits {
@@ -83,27 +83,21 @@ impl Engine {
         }
         let Some(session) = self.sessions.get_mut(slot) else { return false };
         let Some(delivery) = session.queue.pop() else { return false };
-        if is_dead {
-            session.drops.expired += 1;
-        }
+
         self.counters.queued_messages -= 1;
         self.counters.queued_bytes -= delivery.message.bytes() as u64;
         if (is_dead || is_denied) && delivery.qos != QoS::AtMostOnce {
             self.deliveries().consume_packet_id(slot);
         }
         if is_dead {
-            self.counters.dropped.count(DropReason::Expired);
-            self.deliveries().emit_expired(now, slot, &delivery.message);
+            let lost = Lost::Queued(&delivery.message);
+            self.deliveries().record_loss(now, slot, LossReason::Expired, lost, "");
         } else if is_denied && delivery.share.is_some() {
             // Another group member may still be authorised.
             self.sharing().redispatch(now, vec![delivery]);
-        } else if is_denied {
-            self.counters.dropped.receive_denied += 1;
-            self.outputs()
-                .tap(|tap| tap.trace_queued_drop(slot, &delivery.message, TracedDrop::Denied));
-        } else if is_refused {
-            self.outputs()
-                .tap(|tap| tap.trace_queued_drop(slot, &delivery.message, TracedDrop::Denied));
+        } else if is_denied || is_refused {
+            let lost = Lost::Queued(&delivery.message);
+            self.deliveries().record_loss(now, slot, LossReason::ReceiveDenied, lost, "");
             self.connections.decline(now, delivery.share.as_ref(), || Some(delivery.message));
         } else {
             self.order.conflicts.record_queued(now, (&self.sessions, slot), &delivery.message);
@@ -137,9 +131,13 @@ impl Deliveries<'_> {
         else {
             let (slot, publish) = (target.session, outgoing.publish);
             return match qos {
-                QoS::AtMostOnce => self
-                    .outputs()
-                    .tap(move |tap| tap.trace_drop(slot, publish, TracedDrop::Offline)),
+                QoS::AtMostOnce => self.outputs().tap(move |tap| {
+                    tap.trace_skipped(
+                        slot,
+                        publish,
+                        "the client is not connected, and QoS 0 is not queued",
+                    );
+                }),
                 _ => self.enqueue(now, slot, publish, outgoing.delivery(qos, retain, ids)),
             };
         };
@@ -155,14 +153,12 @@ impl Deliveries<'_> {
         let header = PublishHeader { dup: false, qos, retain, packet_id: None };
         if qos == QoS::AtMostOnce {
             if is_behind {
-                self.drop_message(target.session, DropReason::SlowConsumer);
-                let (publish, cause) = (outgoing.publish, DropCause::SlowConsumer);
-                self.emit_undelivered(now, target.session, publish, outgoing.author(), cause);
+                let lost = Lost::Outbound(outgoing.publish, outgoing.author());
+                self.record_loss(now, target.session, LossReason::SlowConsumer, lost, "");
             } else if !(session.is_near_will(outgoing.number)
                 && self.queue_behind_will(now, outgoing, target))
-                && self.outputs().send_publish(now, slot, outgoing, header, ids) == Sent::TooLarge
             {
-                self.devices().report_too_large(target.session, outgoing.publish.topic);
+                self.send_publish(now, slot, outgoing, header, ids);
             }
             return;
         }
@@ -187,8 +183,7 @@ impl Deliveries<'_> {
         let packet_id = session.in_flight.push(qos, delivery, Since::at(now));
         self.counters.count_in_flight(session);
         let header = PublishHeader { packet_id: Some(packet_id), ..header };
-        if self.outputs().send_publish(now, slot, outgoing, header, ids) == Sent::TooLarge {
-            self.devices().report_too_large(target.session, outgoing.publish.topic);
+        if self.send_publish(now, slot, outgoing, header, ids) == Sent::TooLarge {
             self.remove_oversized(target.session, packet_id);
             self.count_in_flight(target.session);
         }
@@ -246,14 +241,8 @@ impl Deliveries<'_> {
             self.sessions.track_fullest_queue(slot, queue_limits(self.config));
             self.outputs().tap(move |tap| tap.trace_queued(slot, publish));
         } else {
-            self.drop_message(slot, DropReason::QueueFull);
-            self.emit_undelivered(
-                now,
-                slot,
-                publish,
-                named.as_ref().and_then(|it| it.author()),
-                DropCause::QueueFull,
-            );
+            let lost = Lost::Outbound(publish, named.as_ref().and_then(|it| it.author()));
+            self.record_loss(now, slot, LossReason::QueueFull, lost, "");
         }
     }
 
@@ -272,19 +261,6 @@ impl Deliveries<'_> {
         }
     }
 
-    /// Counts a dropped message, and reports the session's first drop to the driver.
-    fn drop_message(&mut self, slot: SessionSlot, reason: DropReason) {
-        self.counters.dropped.count(reason);
-        let Some(session) = self.sessions.get_mut(slot) else { return };
-        match reason {
-            DropReason::SlowConsumer => session.drops.slow_consumer += 1,
-            _ => session.drops.queue_full += 1,
-        }
-        if session.queue.record_drop() {
-            self.effects.push(Effect::Dropping { client_id: session.client_id.clone() });
-        }
-    }
-
     /// Sends a message for the first time. QoS 1 and 2 require a free in-flight slot.
     pub(super) fn start_delivery(
         &mut self,
@@ -296,7 +272,7 @@ impl Deliveries<'_> {
         let Some(session) = self.sessions.get(slot) else { return };
         let window = self.connections.at(connection).map_or(0, |state| state.send_window);
         if delivery.qos == QoS::AtMostOnce {
-            self.outputs().send_delivery(now, connection, &delivery, None, false);
+            self.send_delivery(now, connection, &delivery, None, false);
             return;
         }
         let is_kept = session.is_persistent() || delivery.share.is_some();
@@ -305,10 +281,8 @@ impl Deliveries<'_> {
         let Some(session) = self.sessions.get_mut(slot) else { return };
         let packet_id =
             session.in_flight.push(delivery.qos, kept, delivery.since.or(Since::at(now)));
-        if self.outputs().send_delivery(now, connection, &delivery, Some(packet_id), false)
-            == Sent::TooLarge
+        if self.send_delivery(now, connection, &delivery, Some(packet_id), false) == Sent::TooLarge
         {
-            self.devices().report_too_large(slot, delivery.message.topic());
             self.remove_oversized(slot, packet_id);
         }
         self.count_in_flight(slot);
@@ -328,9 +302,7 @@ impl Deliveries<'_> {
                 && session.in_flight.can_store(bytes, self.config.in_flight_bytes_max())
         })
     }
-}
 
-impl Outputs<'_> {
     /// Appends a PUBLISH to a connection's output.
     pub(super) fn send_publish(
         &mut self,
@@ -340,8 +312,8 @@ impl Outputs<'_> {
         header: PublishHeader,
         ids: &[SubscriptionId],
     ) -> Sent {
-        if self.may_need_hold(outgoing)
-            && let Some(sent) = self.hold_for_hook(now, slot, outgoing, header, ids)
+        if self.outputs().may_need_hold(outgoing)
+            && let Some(sent) = self.outputs().hold_for_hook(now, slot, outgoing, header, ids)
         {
             return sent;
         }
@@ -360,13 +332,8 @@ impl Outputs<'_> {
         let bytes_max = packet_bytes_max as usize;
         let Outgoing { publish, expires_at, .. } = *outgoing;
         let Some(mount_bytes) = mount_bytes(self.config, listener, publish.topic) else {
-            self.decline(now, outgoing, header);
-            return self.drop_unsent(
-                slot,
-                publish,
-                DropReason::ReceiveDenied,
-                TracedDrop::Unmounted,
-            );
+            let why = "the topic is outside the listener's mount point";
+            return self.drop_unsent(now, slot, outgoing, header, (LossReason::ReceiveDenied, why));
         };
         let start = out.len();
         let is_plain = self.frames.is_first_receiver()
@@ -391,14 +358,19 @@ impl Outputs<'_> {
         }
         if out.len() == start {
             counts.too_large = counts.too_large.saturating_add(1);
-            self.decline(now, outgoing, header);
-            return self.drop_unsent(slot, publish, DropReason::TooLarge, TracedDrop::TooLarge);
+            return self.drop_unsent(
+                now,
+                slot,
+                outgoing,
+                header,
+                (LossReason::DeliveryTooLarge, ""),
+            );
         }
         counts.sent += 1;
         self.counters.publishes_sent[usize::from(header.qos.as_u8())] += 1;
         self.counters.payload_bytes_sent += publish.payload.len() as u64;
-        self.tap(move |tap| tap.trace_delivered(slot, outgoing, header));
-        self.emit_delivered(now, slot, outgoing, header);
+        self.outputs().tap(move |tap| tap.trace_delivered(slot, outgoing, header));
+        self.outputs().emit_delivered(now, slot, outgoing, header);
         Sent::Yes
     }
 
@@ -416,22 +388,17 @@ impl Outputs<'_> {
     #[inline(never)]
     fn drop_unsent(
         &mut self,
+        now: Millis,
         slot: ConnectionSlot,
-        publish: &Publish<'_>,
-        reason: DropReason,
-        lost: TracedDrop<'_>,
+        outgoing: &Outgoing<'_>,
+        header: PublishHeader,
+        (reason, detail): (LossReason, &str),
     ) -> Sent {
-        self.counters.dropped.count(reason);
-        self.tap(move |tap| tap.trace_unsent(slot, publish, lost));
+        self.decline(now, outgoing, header);
+        if let Some(session) = self.connections.at(slot).and_then(|it| it.session) {
+            self.record_loss(now, session, reason, Lost::Outbound(outgoing.publish, None), detail);
+        }
         Sent::TooLarge
-    }
-
-    /// Whether the output buffer has space for messages that could be queued instead.
-    pub(super) fn has_output_space(&self, connection: ConnectionSlot) -> bool {
-        self.connections.at(connection).is_some_and(|connection| {
-            connection.is_open()
-                && !self.connections.is_output_full(connection, self.config.mqtt.output_bytes_max)
-        })
     }
 
     pub(super) fn send_delivery(
@@ -451,6 +418,16 @@ impl Outputs<'_> {
         outgoing.share.clone_from(&delivery.share);
         let header = PublishHeader { dup, qos, retain, packet_id };
         self.send_publish(now, connection, &mut outgoing, header, delivery.ids())
+    }
+}
+
+impl Outputs<'_> {
+    /// Whether the output buffer has space for messages that could be queued instead.
+    pub(super) fn has_output_space(&self, connection: ConnectionSlot) -> bool {
+        self.connections.at(connection).is_some_and(|connection| {
+            connection.is_open()
+                && !self.connections.is_output_full(connection, self.config.mqtt.output_bytes_max)
+        })
     }
 }
 

@@ -10,6 +10,7 @@ use super::{CommitLevel, InterestChange};
 use crate::codec::ReasonCode;
 use crate::connection::AuthMethod;
 use crate::interest::InterestSeq;
+use crate::loss_reason::LossReason;
 use crate::retained::RetainedChange;
 use crate::session::{HandoverItem, SessionState};
 use crate::state::OperationOutcome;
@@ -115,6 +116,17 @@ pub enum Effect {
     Dropping {
         /// The session's client ID.
         client_id: ClientId,
+    },
+    /// Log any other drop, refusal or forced disconnect. A session repeats a reason once a minute.
+    Loss {
+        /// The client ID.
+        client_id: ClientId,
+        /// The reason.
+        reason: LossReason,
+        /// The topic, or the topic filter.
+        topic: Option<Arc<str>>,
+        /// The rule or limit that decided; may be empty.
+        detail: Box<str>,
     },
     /// Log that a stream subscription was rejected, lost messages to retention, or was ended.
     ReaderTrouble {

@@ -16,10 +16,11 @@ use crate::connection::{
 };
 use crate::engine::hooks::subscriptions_after_hooks;
 use crate::engine::listener_restrictions::ListenerRules as _;
+use crate::engine::losses::Lost;
 use crate::engine::receive::{Handled, Interrupt};
 use crate::engine::split_borrows::Deliveries;
-use crate::engine::trace::TracedDrop;
 use crate::hooks::HookResult;
+use crate::loss_reason::LossReason;
 use crate::session::{Delivery, Session, SessionSlot, Subscription, Subscriptions};
 use crate::state::ReaderState;
 use crate::topic::matches;
@@ -144,14 +145,20 @@ impl Deliveries<'_> {
         if !is_first || self.provider_allows(now, connection, publish.topic) != Some(false) {
             self.enqueue(now, slot, publish, delivery);
         } else {
-            self.outputs().tap(|tap| tap.trace_drop(slot, publish, TracedDrop::Denied));
+            self.record_loss(
+                now,
+                slot,
+                LossReason::ReceiveDenied,
+                Lost::Outbound(publish, None),
+                "",
+            );
             if let Some(Delivery { share, message, .. }) = delivery {
                 self.connections.decline(now, share.as_ref(), || Some(message));
             }
         }
     }
 
-    /// Whether the identity provider allows this delivery. Denials are counted. `None`: the
+    /// Whether the identity provider allows this delivery.  `None`: the
     /// decision is pending, and delivery resumes when it arrives.
     #[inline]
     pub(super) fn provider_allows(
@@ -167,11 +174,9 @@ impl Deliveries<'_> {
         };
         let (slot, readers) = (connection.session?, self.readers);
         let Session { authorizer, subscriptions, .. } = self.sessions.get(slot)?;
-        let is_allowed = connection.decide_delivery(self.effects, |cache| {
+        connection.decide_delivery(self.effects, |cache| {
             cache.decide_receive(now, authorizer, (subscriptions, readers.of_session(slot)), topic)
-        })?;
-        self.counters.dropped.receive_denied += u64::from(!is_allowed);
-        Some(is_allowed)
+        })
     }
 
     /// Whether the client's HTTP authoriser, if any, allows a stream reader's filter on this

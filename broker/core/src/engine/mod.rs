@@ -62,6 +62,7 @@ mod hooks;
 mod http_callers;
 mod inspector;
 mod listener_restrictions;
+mod losses;
 mod order;
 mod outgoing;
 mod output_buffers;

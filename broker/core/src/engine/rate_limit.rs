@@ -14,6 +14,9 @@ use crate::session::SessionSlot;
 use crate::state::lock;
 use crate::types::{ClientId, ConnectionId, Millis};
 
+/// A PUBLISH that is read this soon after a pause has been waiting for its end.
+const WAITED_MILLIS: u64 = 100;
+
 /// A listener's publish rate limits. Unset values are unlimited.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ListenerRates {
@@ -24,7 +27,8 @@ pub struct ListenerRates {
 }
 
 impl RateLimits<'_> {
-    /// Charges a PUBLISH to the client's quotas, and pauses its input if one is exhausted.
+    /// Charges a PUBLISH to the client's quotas, and pauses its input if one is exhausted. Returns
+    /// the session if the packet has also waited for the previous pause.
     #[inline(always)]
     pub(super) fn charge_quota(
         &mut self,
@@ -32,21 +36,23 @@ impl RateLimits<'_> {
         id: ConnectionId,
         packet: &Packet<'_>,
         bytes: usize,
-    ) {
+    ) -> Option<SessionSlot> {
         if !matches!(packet, Packet::Publish(_)) {
             self.counters.other_packets_received += 1;
-            return;
+            return None;
         }
-        let Some(connection) = self.connections.get_mut(id) else { return };
+        let connection = self.connections.get_mut(id)?;
         let own = connection.rate_limit.as_mut().map_or(now, |limit| limit.charge(now, bytes));
         let at = own.max(self.listener_limits.charge(now, connection, bytes as u32));
         if at > now {
             connection.pauses.insert(PauseReason::RateLimit);
             let flow = connection.flow.get_or_insert_default();
-            flow.rate_limited_until = at;
+            let earlier = std::mem::replace(&mut flow.rate_limited_until, at);
             self.counters.quota_pauses += 1;
             self.timers.arm(TimerKey::Connection(id), at, &mut connection.timer_at);
+            return connection.session.filter(|_| now <= earlier.plus(WAITED_MILLIS));
         }
+        None
     }
 
     /// Continues the rate limit of the client's previous connection, if that left a debt.

@@ -10,6 +10,8 @@ use super::{Engine, EngineConfig, Profile, ReadState};
 use crate::codec::packet::{Disconnect, Packet};
 use crate::codec::{DecodeLimits, Decoded, Decoder, ReasonCode, Sender, decode};
 use crate::connection::{Connection, Connections, ExchangeStep, PauseReason, Stage, slot_of};
+use crate::engine::losses::Lost;
+use crate::loss_reason::LossReason;
 use crate::types::{ConnectionId, Millis};
 
 /// Acknowledgements that may wait for a commit before the client's input is paused. In 5.0 the
@@ -180,7 +182,15 @@ impl Engine {
                 Ok(Decoded::Incomplete { .. }) => return at,
                 Ok(Decoded::Packet { ref packet, consumed }) => {
                     self.outputs().tap(|tap| tap.trace_received(id, packet));
-                    self.rate_limits().charge_quota(now, id, packet, consumed);
+                    if let Some(slot) = self.rate_limits().charge_quota(now, id, packet, consumed) {
+                        self.deliveries().record_loss(
+                            now,
+                            slot,
+                            LossReason::RateLimited,
+                            Lost::Other(None),
+                            "",
+                        );
+                    }
                     self.backpressure().apply_pressure(id, packet, consumed);
                     match self.handle_packet(now, id, packet) {
                         Ok(()) => at += consumed,

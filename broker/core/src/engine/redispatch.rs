@@ -8,7 +8,7 @@ use std::sync::Arc;
 use super::DropReason;
 use super::outgoing::Outgoing;
 use crate::engine::split_borrows::{Deliveries, Registry, Sharing};
-use crate::engine::trace::TracedDrop;
+use crate::loss_reason::LossReason;
 use crate::session::{Delivery, Session, SessionSlot, share_tag};
 use crate::topic::is_shared;
 use crate::types::Millis;
@@ -53,7 +53,7 @@ impl Sharing<'_> {
             };
             if message.expires_at() <= now {
                 self.counters.dropped.count(DropReason::Expired);
-                self.outputs().tap(|tap| tap.trace_drop(None, &publish, TracedDrop::EXPIRED));
+                self.outputs().tap(|tap| tap.trace_loss(None, &publish, LossReason::Expired, ""));
                 continue;
             }
             let mut route = self.router.take_route(publish.topic, self.sessions);
@@ -68,7 +68,7 @@ impl Sharing<'_> {
                 self.counters.shared_redispatched += 1;
             } else {
                 self.counters.dropped.count(DropReason::NoSharedMember);
-                self.outputs().tap(|tap| tap.trace_drop(None, &publish, TracedDrop::NoMember(key)));
+                self.outputs().tap(|tap| tap.trace_no_member(&publish, key));
             }
             self.durable.propose_acked_message(&message, &outgoing.stored_for);
             self.router.put_route(route);

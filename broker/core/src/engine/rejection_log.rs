@@ -1,14 +1,12 @@
-//! Reports rejected connections and authorisation failures to the driver for logging.
+//! Reports rejected connections  to the driver for logging.
 
 use std::sync::Arc;
-
-use broker_policy::Action;
 
 use super::Effect;
 use super::reason::Fault;
 use crate::codec::PacketType;
 use crate::engine::split_borrows::Deliveries;
-use crate::session::SessionSlot;
+
 use crate::types::{ClientId, ConnectionId};
 
 impl Deliveries<'_> {
@@ -30,26 +28,5 @@ impl Deliveries<'_> {
         let text = fault.reason_string(PacketType::ConnAck, self.config);
         let reason = text.unwrap_or_else(|| format!("{:?}", fault.reason_code()).into());
         self.effects.push(Effect::Refused { connection, client_id, username, reason });
-    }
-
-    /// Reports an authorisation failure. Repeats are suppressed until the topic changes, because
-    /// devices retry.
-    pub(super) fn log_denial(&mut self, slot: SessionSlot, action: Action, topic: &str) {
-        self.devices().report_denied(slot, action, topic);
-        let Some(session) = self.sessions.get_mut(slot) else { return };
-        let digest = crc32fast::hash(topic.as_bytes()) ^ action as u32;
-        if session.denied == Some(digest) {
-            return;
-        }
-        session.denied = Some(digest);
-        let (client_id, username) = (session.client_id.clone(), session.identity.username.clone());
-        let connection = self.connections.of_session(session);
-        self.effects.push(Effect::Denied {
-            connection: connection.map(|connection| connection.id),
-            client_id,
-            username,
-            action,
-            topic: topic.into(),
-        });
     }
 }

@@ -57,7 +57,7 @@ impl Proposals<'_> {
             }
             Some((packet_id, Some(delivery))) => (packet_id, delivery),
         };
-        if self.outputs().send_delivery(now, connection, &delivery, Some(packet_id), true)
+        if self.deliveries().send_delivery(now, connection, &delivery, Some(packet_id), true)
             == Sent::TooLarge
             && let Some(session) = self.sessions.get_mut(slot)
         {

@@ -14,8 +14,9 @@ use crate::budget::Owner;
 use crate::cluster_state::{Feature, RetainedJournal};
 use crate::codec::packet::Publish;
 use crate::connection::slot_of;
+use crate::engine::losses::Lost;
 use crate::engine::split_borrows::{Deliveries, Lookups, Outputs, Proposals};
-use crate::engine::trace::TracedDrop;
+use crate::loss_reason::LossReason;
 use crate::retained::{RetainedChange, RetainedMessage, RetainedSearch};
 use crate::router::{Author, Message};
 use crate::session::{Delivery, LazyBox, RetainedCursor, SessionSlot};
@@ -126,7 +127,8 @@ impl Proposals<'_> {
         let Some(session) = self.sessions.get(slot) else { return true };
         let is_durable = session.durable.is_some();
         let Some(connection) = session.connection else { return true };
-        let Some(mut qos) = self.deliveries().retained_delivery_qos(slot, cursor, message) else {
+        let Some(mut qos) = self.deliveries().retained_delivery_qos(now, slot, cursor, message)
+        else {
             return true;
         };
         let Some(window) = self.connections.at(connection).map(|state| state.send_window) else {
@@ -140,7 +142,12 @@ impl Proposals<'_> {
         }
         match self.deliveries().provider_allows(now, connection, message.topic()) {
             Some(true) => {}
-            answer => return answer.is_some(),
+            Some(false) => {
+                let lost = Lost::Queued(message);
+                self.deliveries().record_loss(now, slot, LossReason::ReceiveDenied, lost, "");
+                return true;
+            }
+            None => return false,
         }
         if qos != QoS::AtMostOnce && is_durable {
             if self.durable.charge_retained_copy(message.bytes()) {
@@ -178,14 +185,14 @@ impl Deliveries<'_> {
     /// The delivery QoS; `None` if the session must not receive the message.
     fn retained_delivery_qos(
         &mut self,
+        now: Millis,
         slot: SessionSlot,
         cursor: &RetainedCursor,
         message: &RetainedMessage,
     ) -> Option<QoS> {
         let session = self.sessions.get(slot)?;
         if !session.authorizer.allows(Action::Receive, message.topic()) {
-            self.counters.dropped.receive_denied += 1;
-            self.outputs().tap(|tap| tap.trace_queued_drop(slot, message, TracedDrop::Denied));
+            self.record_loss(now, slot, LossReason::ReceiveDenied, Lost::Queued(message), "");
             return None;
         }
         Some(self.config.delivery_qos(message.qos(), cursor.options.qos))
@@ -306,7 +313,7 @@ impl Lookups<'_> {
                 bytes_left = left;
                 if !self.should_skip(slot, &cursor, message, source.journal())
                     && let Some(qos @ (QoS::AtLeastOnce | QoS::ExactlyOnce)) =
-                        self.deliveries().retained_delivery_qos(slot, &cursor, message)
+                        self.deliveries().retained_delivery_qos(now, slot, &cursor, message)
                     && self.durable.charge_retained_copy(message.bytes())
                 {
                     self.proposals().queue_retained(
@@ -322,7 +329,14 @@ impl Lookups<'_> {
             // Filters that match nothing also consume budget.
             budget = budget.saturating_sub(1);
             if budget == 0 || matches!(search, RetainedSearch::Stopped { .. }) {
-                return;
+                let lost = Lost::Other(Some(&cursor.filter));
+                return self.deliveries().record_loss(
+                    now,
+                    slot,
+                    LossReason::RetainedSkipped,
+                    lost,
+                    "",
+                );
             }
         }
     }

@@ -104,15 +104,15 @@ view!(listeners for Engine, Deliveries<'_>, Proposals<'_>, Emitter<'_>, Streams<
 });
 view! {
     /// Writes packets to the output buffers of connections.
-    outputs for Engine, Deliveries<'_>, Proposals<'_>, Validation<'_>, Streams<'_>, Sharing<'_>, Delays<'_>,
+    outputs for Engine, Deliveries<'_>, Proposals<'_>, Validation<'_>, Sharing<'_>, Delays<'_>,
         Acknowledgements<'_> => Outputs {
-        config, sessions; mut connections, counters, frames, durable
+        config, sessions; mut connections, counters, durable
     }
 }
 view! {
     /// Delivers messages to this engine's sessions: sends them at once, or queues them.
-    deliveries for Engine, Sharing<'_>, Proposals<'_>, Streams<'_>, Balancing<'_>, Delays<'_>,
-        Lookups<'_>, Routing<'_> => Deliveries {
+    deliveries for Engine, Sharing<'_>, Proposals<'_>, Streams<'_>, Balancing<'_>, Lookups<'_>,
+        Routing<'_> => Deliveries {
         config, readers; mut connections, sessions, counters, frames, effects, durable
     }
 }
@@ -140,7 +140,7 @@ view! {
 }
 view! {
     /// Reports connections and refusals to the device registry.
-    devices for Engine, Deliveries<'_>, Proposals<'_>, Feeds<'_>, Emitter<'_> => Devices {
+    devices for Engine, Deliveries<'_>, Feeds<'_>, Emitter<'_> => Devices {
         config, connections, sessions, counters; mut durable
     }
 }
@@ -160,7 +160,7 @@ view! {
 view! {
     /// Runs schemas and extension hooks.
     validation for Engine => Validation {
-        config, sessions; mut connections, counters, frames, router, durable, validation
+        config, sessions; mut connections, counters, router, durable, validation
     }
 }
 view! {
@@ -256,6 +256,6 @@ view! {
 view! {
     /// Responds to a PUBLISH.
     acknowledgements for Engine => Acknowledgements {
-        config; mut connections, sessions, counters, frames, durable, proposals, order
+        config; mut connections, sessions, counters, durable, proposals, order
     }
 }

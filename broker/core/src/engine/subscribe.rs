@@ -115,6 +115,8 @@ impl Engine {
             if position >= self.config.sessions.subscription_limit() {
                 // Filters beyond the session's limit are rejected unchecked.
                 self.counters.limits.subscriptions += 1;
+                let text = filter.map_or("", |it| it.filter);
+                self.deliveries().record_subscription_limit(now, session, text);
                 response.reason_codes.push(ReasonCode::QuotaExceeded);
                 continue;
             }
@@ -140,7 +142,7 @@ impl Engine {
         filter: &SubscribeFilter<'_>,
         id: Option<SubscriptionId>,
     ) -> Result<Added, ReasonCode> {
-        let subscription = self.deliveries().check_subscription(slot, filter, id)?;
+        let subscription = self.deliveries().check_subscription(now, slot, filter, id)?;
         self.events().emit_subscription(now, Event::Subscribed, slot, &subscription);
         Ok(self.registry().add_subscription(slot, subscription))
     }
@@ -343,6 +345,7 @@ impl Deliveries<'_> {
     /// Validates and authorises a filter, and builds its subscription.
     pub(super) fn check_subscription(
         &mut self,
+        now: Millis,
         slot: SessionSlot,
         filter: &SubscribeFilter<'_>,
         id: Option<SubscriptionId>,
@@ -359,16 +362,13 @@ impl Deliveries<'_> {
         });
         if is_refused || !self.sessions.may_subscribe(slot, text, qos) {
             self.counters.subscriptions_denied += 1;
-            self.log_denial(slot, Action::Subscribe, filter.filter);
+            self.record_denial(now, slot, Action::Subscribe, text);
             return Err(ReasonCode::NotAuthorized);
         }
         let session = self.sessions.get(slot).ok_or(ReasonCode::UnspecifiedError)?;
         let is_new = session.subscription_index(text).is_none();
         if is_new && !self.has_subscription_capacity(text, session.subscription_count(), 0) {
-            let (kind, rule) = (broker_admin_api::RefusalKind::Quota, |_: &_| {
-                "sessions.subscriptions_max".to_owned()
-            });
-            self.devices().report_refusal(slot, kind, Some(text), rule);
+            self.record_subscription_limit(now, slot, text);
             return Err(ReasonCode::QuotaExceeded);
         }
         // Members would see each device's changes out of order.
@@ -409,7 +409,7 @@ impl Deliveries<'_> {
         let count_max = self.config.sessions.subscription_limit();
         for filter in subscriptions_after_hooks(subscribe, hook_results).take(count_max).flatten() {
             if let Err(code @ ReasonCode::NotAuthorized) =
-                self.check_subscription(slot, &filter, None)
+                self.check_subscription(now, slot, &filter, None)
             {
                 return Err(code.into());
             }

@@ -12,7 +12,12 @@ use super::reason::Fault;
 use super::split_borrows::Emitter;
 use crate::codec::{PacketType, ReasonCode};
 use crate::connection_history::{Entry, truncate, truncate_shared};
+use crate::loss_reason::LossReason;
+use crate::session::SessionSlot;
 use crate::types::{ConnectionId, Millis};
+
+/// A takeover of a connection younger than this suggests that two devices share a client ID.
+const TAKEOVER_LOOP_MILLIS: u64 = 60_000;
 
 /// The known details of a rejected client.
 #[derive(Debug, Clone, Copy, Default)]
@@ -112,16 +117,27 @@ impl Emitter<'_> {
         self.add_to_timeline(now, id, ClientEventKind::Disconnected, reason);
     }
 
-    /// Records a close by the broker. A rejected connection has already been recorded.
-    pub(super) fn record_close(&mut self, now: Millis, id: ConnectionId, fault: Option<Fault>) {
-        if !self.connections.get(id).is_some_and(|connection| connection.is_open()) {
-            return;
-        }
+    /// Records a close by the broker. A rejected connection has already been recorded. Returns the
+    /// client's loss, unless the close is routine.
+    pub(super) fn record_close(
+        &mut self,
+        now: Millis,
+        id: ConnectionId,
+        fault: Option<Fault>,
+    ) -> Option<(SessionSlot, LossReason, Cow<'static, str>)> {
+        let connection = self.connections.get(id).filter(|it| it.is_open())?;
+        let (session, age, mut loss) =
+            (connection.session, now.since(connection.connected_at), None);
         let reason = match fault {
             None => "the broker could not store a message or send a response".into(),
             Some(Fault::Code(ReasonCode::SessionTakenOver)) => {
                 let reason = "taken over by another connection with this client ID";
-                return self.add_to_timeline(now, id, ClientEventKind::TakenOver, reason);
+                self.add_to_timeline(now, id, ClientEventKind::TakenOver, reason);
+                return (age < TAKEOVER_LOOP_MILLIS).then_some((
+                    session?,
+                    LossReason::TakenOver,
+                    "".into(),
+                ));
             }
             Some(Fault::Code(ReasonCode::KeepAliveTimeout)) => {
                 "keep-alive timeout: no packet received within 1.5 intervals".into()
@@ -137,11 +153,21 @@ impl Emitter<'_> {
                     fault.reason_string(PacketType::Disconnect, self.config).unwrap_or_else(|| {
                         split_camel_case(&format!("{:?}", fault.reason_code())).into()
                     });
-                self.devices().report_fault(id, fault.reason_code(), &text);
+                loss = match fault.reason_code() {
+                    ReasonCode::PacketTooLarge => Some(LossReason::PacketTooLarge),
+                    ReasonCode::QuotaExceeded => Some(LossReason::LimitReached),
+                    // Rebalancing and draining are no fault of the device.
+                    ReasonCode::UseAnotherServer
+                    | ReasonCode::ServerMoved
+                    | ReasonCode::ServerShuttingDown => None,
+                    _ => Some(LossReason::Closed),
+                };
                 text
             }
         };
+        let loss = session.zip(loss).map(|(slot, loss)| (slot, loss, Cow::clone(&reason)));
         self.add_to_timeline(now, id, ClientEventKind::Disconnected, reason);
+        loss
     }
 }
 

@@ -98,6 +98,12 @@ pub struct Drops {
     pub expired: u64,
     /// Sessions whose full queue has started dropping. Reported once until the queue empties.
     pub dropping: Vec<ClientId>,
+    /// The client ID, username and topic of those whose topic is denied.
+    pub denied: Vec<(ClientId, Option<Arc<str>>, Box<str>)>,
+    /// Messages that were still queued when their session ended.
+    pub session_ended: u64,
+    /// Messages that were delivered, but not retained because the store was full.
+    pub not_retained: u64,
     /// Each dropped delivery, if a feed or a trace needs them.
     pub undelivered: Vec<Undelivered>,
 }

@@ -110,6 +110,7 @@ impl Applier<'_> {
             || !authorizer.allows_flags(Action::Publish, publish.topic, publish.qos, publish.retain)
         {
             self.applied.drops.publish_denied += 1;
+            self.applied.drops.denied.push((client_id, username, publish.topic.into()));
             return;
         }
         let Ok(message) = Message::new(&publish, expires_at) else { return };

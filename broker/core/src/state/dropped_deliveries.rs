@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use super::apply_result::{Drops, SessionBatchResult};
 use super::sessions::record::SessionRecord;
+use crate::loss_reason::LossReason;
 use crate::message_store::StoredMessage;
 use crate::types::{ClientId, Millis};
 
@@ -14,17 +15,6 @@ pub const UNDELIVERED_TOPIC: &str = "$events/delivery_dropped";
 /// Maximum drops that await an event. Further drops are only counted.
 const UNDELIVERED_MAX: usize = 10_000;
 
-/// Why a delivery was dropped.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum DropCause {
-    /// Its queue is full.
-    QueueFull,
-    /// The message has QoS 0, and the client does not keep up.
-    SlowConsumer,
-    /// The message or the session has expired.
-    Expired,
-}
-
 /// A dropped delivery to a durable session.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Undelivered {
@@ -32,7 +22,7 @@ pub struct Undelivered {
     pub(crate) client_id: ClientId,
     pub(crate) username: Option<Arc<str>>,
     pub(crate) message: StoredMessage,
-    pub(crate) cause: DropCause,
+    pub(crate) cause: LossReason,
 }
 
 impl Drops {
@@ -50,7 +40,7 @@ impl SessionBatchResult {
         at: Millis,
         record: &SessionRecord,
         messages: impl IntoIterator<Item = impl Borrow<StoredMessage>>,
-        cause: DropCause,
+        cause: LossReason,
     ) {
         if self.lists_undelivered {
             self.drops.add_undelivered(messages.into_iter().map(|message| {

@@ -67,14 +67,17 @@ pub use consumer_groups::{
 };
 pub(crate) use consumer_groups::{Finished, GROUP_LIMITS, Job, SUPPLY, ScanRequest};
 pub use delayed::validation::Unvalidated;
+pub use devices::{
+    AlertDelays, DeviceLimits, DeviceOperation, DeviceReport, DeviceStore, LiveActivity,
+    update_device,
+};
 pub(crate) use devices::{
     CONNECTED_TOPIC, ConnectOptions, ConnectionInfo, DISCONNECTED_TOPIC, DeviceChange,
     PRESENCE_PREFIX, Presence, is_presence_filter,
 };
-pub use devices::{DeviceLimits, DeviceOperation, DeviceReport, DeviceStore};
 pub use disk_allowance::{DiskAllowance, DiskUse};
 pub(crate) use disk_allowance::{ENTRY_BYTES, WillSpace, subscription_bytes};
-pub use dropped_deliveries::{DropCause, UNDELIVERED_TOPIC, Undelivered};
+pub use dropped_deliveries::{UNDELIVERED_TOPIC, Undelivered};
 pub(crate) use events::{SESSION_ENDED_TOPIC, end_reason};
 pub(crate) use full_queues::{ALL_MARKERS, is_marker, marker_filter};
 pub use idempotency::{IdempotencyKey, KeyOutcome, KeyedForm};

@@ -161,8 +161,11 @@ impl<'a> Applier<'a> {
             return OperationOutcome::Done;
         }
         let message = Arc::new(form.to_message());
-        if is_retained && !self.retain(&message) && retain == Retain::OrReject {
-            return OperationOutcome::Full;
+        if is_retained && !self.retain(&message) {
+            if retain == Retain::OrReject {
+                return OperationOutcome::Full;
+            }
+            self.applied.drops.not_retained += 1;
         }
         let from = publisher.as_ref().map(|publisher| publisher.session.client_id);
 

@@ -215,7 +215,7 @@ impl ReplicatedState {
     }
 
     /// Sets the cluster's feature level.
-    pub(crate) fn set_feature_level(&self, level: u16) {
+    pub fn set_feature_level(&self, level: u16) {
         self.feature_level.store(level, Ordering::Relaxed);
         self.publish_totals(&self.bookkeeping());
     }

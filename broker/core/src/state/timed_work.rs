@@ -3,8 +3,9 @@
 
 use super::sessions::detach::take_will;
 use super::sessions::record::SPAN_MAX;
-use super::{Applier, DropCause, OperationOutcome, SHARDS};
+use super::{Applier, OperationOutcome, SHARDS};
 use crate::cluster_state::Feature;
+use crate::loss_reason::LossReason;
 use crate::types::Millis;
 
 impl Applier<'_> {
@@ -47,7 +48,7 @@ impl Applier<'_> {
                             .take(SPAN_MAX)
                             .filter(|entry| entry.share().is_none());
                         let messages = own.filter_map(|entry| entry.message());
-                        self.applied.record_undelivered(now, record, messages, DropCause::Expired);
+                        self.applied.record_undelivered(now, record, messages, LossReason::Expired);
                     }
                 });
                 if let Some(will) = will {

@@ -8,6 +8,7 @@ use broker_admin_api::{
 };
 use broker_cluster::feeds::Feeds;
 use broker_core::feed::{FeedError, PublishOutcome, Queued};
+use broker_core::types::Millis;
 use broker_process::blocking::spawn_blocking;
 
 use super::plan::Key;
@@ -71,6 +72,24 @@ impl Integrations {
         };
         let more = !self.read_page(&key, last, 1).await?.is_empty();
         Ok(Listing { items: page.iter().map(describe).collect(), more })
+    }
+
+    /// A client's newest dead letter that was stored after a time, with the name of its queue, such
+    /// as `rule/hot`. Searches up to 5,000 of each queue.
+    pub async fn dead_letter_of(&self, client_id: &str, since: Millis) -> Option<(String, Queued)> {
+        let keys = Vec::from_iter(self.entries.borrow().iter().map(|it| it.health.key.clone()));
+        let (first, mut found) = (self.env.raft.state().time().first_id(since), None);
+        for key in keys.iter().filter(|it| self.find(it.kind, &it.name).is_ok_and(|it| it.1 > 0)) {
+            let mut after = first;
+            for _ in 0..5 {
+                let page = self.read_page(key, after, PAGE_MAX).await.unwrap_or_default();
+                let Some(last) = page.last() else { break };
+                after = last.number;
+                let own = page.into_iter().rfind(|it| it.stamp.client_id == client_id);
+                found = own.map(|it| (key.feed(), it)).or(found);
+            }
+        }
+        found
     }
 
     /// Reads one dead letter; `None` if it was replayed or discarded.

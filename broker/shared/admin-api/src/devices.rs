@@ -6,6 +6,9 @@ use serde::{Deserialize, Serialize};
 /// A refusal this much older than a connection still concerns it, as in a takeover loop.
 const OVERLAP_MILLIS: u64 = 60_000;
 
+/// The plugin's own client IDs end with this and eight random digits. They count as assigned.
+pub const PLUGIN_CLIENT_ID: &str = "kubectl-mqtt-";
+
 /// The registry's entry for a client ID. Times are Unix milliseconds.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
@@ -22,7 +25,7 @@ pub struct Device {
     pub since_ms: u64,
     /// When its latest connection was accepted.
     pub connected_at_ms: u64,
-    /// When it last sent a packet. Exact after a disconnect, and otherwise up to 16 minutes early.
+    /// When it last sent a packet. Up to 16 minutes early if its broker has failed or does not respond.
     pub last_seen_ms: u64,
     /// Increases, with gaps, whenever it goes online or offline.
     pub sequence: u64,
@@ -30,6 +33,24 @@ pub struct Device {
     pub disconnect_reason: Option<String>,
     /// Its last refusal.
     pub refusal: Option<DeviceRefusal>,
+    /// Whether that refusal still applies.
+    #[serde(default)]
+    pub is_refusal_current: bool,
+    /// The reason for that refusal, such as `rate_limited`. It is more specific than the kind.
+    pub refusal_reason: Option<String>,
+    /// That reason as a short sentence.
+    pub refusal_headline: Option<String>,
+    /// When its last known message was accepted.
+    pub last_published_ms: Option<u64>,
+    /// Whether `online` may be outdated, because the quorum is lost or its broker does not respond.
+    #[serde(default)]
+    pub is_state_unknown: bool,
+    /// Whether a broker has assigned the client ID. Such a client does not count as a device.
+    #[serde(default)]
+    pub has_assigned_id: bool,
+    /// The alerts that are firing: `offline` and `silent`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub alerts: Vec<String>,
 }
 
 /// A connection, subscription or message of a device that the brokers rejected or dropped.
@@ -110,7 +131,13 @@ pub struct DeviceQuery {
     pub online: Option<bool>,
     /// Only devices that were last seen at least this long ago.
     pub not_seen_for_seconds: u64,
-    /// Only devices with a refusal that no later connection has made obsolete.
+    /// Only devices that have not published for at least this long.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub not_published_for_seconds: u64,
+    /// Also clients with assigned IDs. `username` and `only_previous_password` imply this.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub include_assigned: bool,
+    /// Only devices with a refusal that still applies.
     pub only_refused: bool,
     /// Only devices that have not logged in with the new password of their user's rotation.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
@@ -119,6 +146,10 @@ pub struct DeviceQuery {
     pub after: Option<String>,
     /// Maximum number of devices: 1 to 1,000, default 100.
     pub limit: Option<usize>,
+}
+
+const fn is_zero(seconds: &u64) -> bool {
+    *seconds == 0
 }
 
 /// A page of devices, sorted by client ID.
@@ -140,13 +171,43 @@ pub struct DevicePage {
 pub struct DeviceDiagnosis {
     /// The registry's entry; `null` if it has none.
     pub device: Option<Device>,
-    /// The latest refusal, unless a later connection has made it obsolete.
+    /// The latest refusal, if it still applies.
     pub refusal: Option<DeviceRefusal>,
     /// The filters of its first 20 subscriptions that match nothing, because they are denied at present.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub dormant_subscriptions: Vec<String>,
     /// The answer in one sentence.
     pub summary: String,
+    /// The answer in one word. Brokers before 0.4.0 send neither this nor the following fields.
+    pub verdict: Option<DeviceVerdict>,
+    /// The answer without its details.
+    #[serde(default)]
+    pub headline: String,
+    /// The topic or filter concerned.
+    pub topic: Option<String>,
+    /// The ACL, schema, limit or error that decided.
+    pub rule: Option<String>,
+    /// What to do about it.
+    pub next_step: Option<String>,
+    /// If the name is a username and not a client ID: up to 20 of that user's devices. The other
+    /// fields describe the first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub user_devices: Vec<Device>,
+}
+
+/// How a device is doing.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+#[non_exhaustive]
+pub enum DeviceVerdict {
+    /// It is online, and nothing is being refused.
+    Healthy,
+    /// Something is being refused, or it has been silent for too long.
+    Problem,
+    /// It is offline, and nothing was refused.
+    Offline,
+    /// The registry does not know it, or may be outdated.
+    Unknown,
 }
 
 impl RefusalKind {
@@ -191,7 +252,7 @@ impl DeviceDiagnosis {
                 TLS handshake sends no ID: search the timeline for its address"
                 .to_owned(),
         };
-        Self { device, refusal, dormant_subscriptions: Vec::new(), summary }
+        Self { device, refusal, summary, ..Self::default() }
     }
 
     /// Adds the device's dormant subscriptions.

@@ -95,7 +95,10 @@ pub use cluster::{
 };
 pub use cluster_view::{ClusterView, MemberView, ShardView, ShardsView};
 pub use dead_letters::{DeadLetterName, DeadLetterQuery, NumberedDeadLetter};
-pub use devices::{Device, DeviceDiagnosis, DevicePage, DeviceQuery, DeviceRefusal, RefusalKind};
+pub use devices::{
+    Device, DeviceDiagnosis, DevicePage, DeviceQuery, DeviceRefusal, DeviceVerdict,
+    PLUGIN_CLIENT_ID, RefusalKind,
+};
 pub use drain::{DrainRequest, DrainStatus};
 pub use error::{ErrorBody, LeaderHint, Reason};
 pub use extensions::{

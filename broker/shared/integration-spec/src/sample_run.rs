@@ -184,6 +184,8 @@ fn extra_event_fields(event: Event, sample: &Message) -> Value {
             fields["reason_code"] = "success".into();
             fields
         }
+        Event::DeviceAlert => json!({"alert": "offline", "status": "firing", "online": false,
+            "since": now, "last_published_at": now, "sequence": 3}),
         Event::SessionEnded => json!({"reason": "expired"}),
         Event::SchemaFailed => {
             let mut fields = dropped("temperature is missing");

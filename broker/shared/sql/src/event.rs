@@ -31,11 +31,13 @@ pub enum Event {
     Acked,
     /// A session has ended.
     SessionEnded,
+    /// A device has been offline or silent for too long, or has recovered.
+    DeviceAlert,
 }
 
 impl Event {
     /// Every event.
-    pub const ALL: [Self; 13] = [
+    pub const ALL: [Self; 14] = [
         Self::Connected,
         Self::Disconnected,
         Self::Connack,
@@ -49,6 +51,7 @@ impl Event {
         Self::Delivered,
         Self::Acked,
         Self::SessionEnded,
+        Self::DeviceAlert,
     ];
 
     /// The topic on which rules receive the event.
@@ -76,6 +79,7 @@ impl Event {
             Self::Delivered => ["$events/message_delivered", "$events/message/delivered"],
             Self::Acked => ["$events/message_acked", "$events/message/acked"],
             Self::SessionEnded => ["$events/session_ended", "$events/session/ended"],
+            Self::DeviceAlert => ["$events/device_alert", "$events/device/alert"],
         }
     }
 
@@ -83,7 +87,9 @@ impl Event {
     /// do not expect.
     pub(crate) fn is_selected_by(self, filter: &str) -> bool {
         self.topics().into_iter().any(|name| match self {
-            Self::Delivered | Self::Acked | Self::SessionEnded => filter == name,
+            Self::Delivered | Self::Acked | Self::SessionEnded | Self::DeviceAlert => {
+                filter == name
+            }
             _ => mqtt_protocol::topic::matches(filter, name),
         })
     }
@@ -126,6 +132,9 @@ impl Event {
             Self::Delivered => &[CLIENT, DELIVERY],
             Self::Acked => &[CLIENT, DELIVERY, "reason_code puback_props"],
             Self::SessionEnded => &[CLIENT, "reason"],
+            Self::DeviceAlert => {
+                &["clientid username alert status online since last_published_at sequence"]
+            }
         };
         COMMON_FIELDS.into_iter().chain(groups.iter().flat_map(|group| group.split(' ')))
     }

@@ -82,6 +82,7 @@ impl Worker {
             // The real broker only logs these.
             Effect::AuthorizeTopics { .. }
             | Effect::Dropping { .. }
+            | Effect::Loss { .. }
             | Effect::ReaderTrouble { .. }
             | Effect::Refused { .. }
             | Effect::Denied { .. } => {}

@@ -2,6 +2,7 @@
 //! neighbours. The well-behaved clients must lose nothing, never be refused, and stay connected.
 
 mod cluster;
+mod diagnosis;
 mod growth;
 mod manifests;
 mod mistakes;

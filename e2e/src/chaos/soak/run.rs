@@ -14,7 +14,7 @@ use super::cluster::{APPLICATION, Cluster};
 use super::growth::{Usage, still_growing};
 use super::manifests::CLUSTER;
 use super::neighbours::Neighbour;
-use super::{SoakArgs, mistakes, newcomer};
+use super::{SoakArgs, diagnosis, mistakes, newcomer};
 use crate::chaos::checker::Checker;
 use crate::chaos::client::{Clients, Shared, Transport};
 use crate::chaos::history::{Event, History};
@@ -80,6 +80,9 @@ fn violations(
     let history = &shared.history;
     let samples = watch(cluster, args.seconds, stop)?;
     // The neighbours still hold all that they have taken.
+    if let Err(error) = diagnosis::check(cluster, &shared, &transport) {
+        history.violate(format!("diagnosed: {error:#}"));
+    }
     newcomer::arrive(&shared, &transport);
     mistakes::make_all(cluster, dir, &shared, &transport);
     shared.is_healed.store(true, Ordering::Relaxed);

@@ -100,7 +100,7 @@ fn kubectl_gets_commands_flags_and_names_completed() -> Result<()> {
         std::os::unix::fs::symlink(binaries().join("kubectl-mqtt"), &link)?;
         let state = format!("--state={}", up.state.display());
         for (line, expected) in [
-            ("d", "devices disconnect drain dead-letters :4"),
+            ("d", "diff devices disconnect drain dead-letters :4"),
             ("drain ", "fleet-0 fleet-1 fleet-2 :4"),
             ("-n other drain ", ":4"),
             ("can -ojson pump-17 su", "subscribe :4"),

@@ -5,6 +5,7 @@ mod can;
 pub(crate) mod canary;
 mod clients;
 mod console;
+mod devices;
 mod extensions;
 mod inspect;
 mod manual;

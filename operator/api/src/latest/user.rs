@@ -98,7 +98,15 @@ pub struct PasswordRotation {
     /// When the previous password stops working, such as `2030-01-31T00:00:00Z`. A time in the past
     /// ends the overlap at once.
     #[schemars(extend("maxLength" = 64))]
+    #[serde(deserialize_with = "saturating_time")]
     pub overlap_until: Time,
+}
+
+/// The last day of the year 9999 is a usual way to write "never", but `Time` cannot hold it.
+fn saturating_time<'de, D: serde::Deserializer<'de>>(deserializer: D) -> Result<Time, D::Error> {
+    let text = String::deserialize(deserializer)?;
+    let text = if text.starts_with("9999-12-3") { "9999-12-30T00:00:00Z" } else { &text };
+    text.parse().map(Time).map_err(serde::de::Error::custom)
 }
 
 impl MqttUserSpec {

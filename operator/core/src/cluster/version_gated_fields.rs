@@ -20,6 +20,8 @@ const ORPHANS_LEVEL: u32 = 9;
 
 /// The feature level required for `brokerConfig.devices`.
 const DEVICES_LEVEL: u32 = 9;
+/// The feature level required for its alerts.
+const ALERTS_LEVEL: u32 = 10;
 /// The feature level required for the settings that emulate EMQX.
 const EMQX_LEVEL: u32 = 9;
 
@@ -122,9 +124,17 @@ impl ValidatedCluster {
     }
 
     fn hold_back_devices(&mut self, history: &History) -> Option<Problem> {
-        self.broker_config.get("devices")?;
-        let problem = self.too_old(history, DEVICES_LEVEL, &["brokerConfig.devices"])?;
-        self.broker_config.remove("devices");
+        const ALERTS: [&str; 2] = ["offline_alert_seconds", "silent_alert_seconds"];
+        let devices = self.broker_config.get("devices")?;
+        if let Some(problem) = self.too_old(history, DEVICES_LEVEL, &["brokerConfig.devices"]) {
+            self.broker_config.remove("devices");
+            return Some(problem);
+        }
+        let key = ALERTS.into_iter().find(|it| devices.get(it).is_some())?;
+        let problem =
+            self.too_old(history, ALERTS_LEVEL, &[&format!("brokerConfig.devices.{key}")])?;
+        let devices = self.broker_config.get_mut("devices")?.as_object_mut()?;
+        devices.retain(|key, _| !ALERTS.contains(&key.as_str()));
         Some(problem)
     }
 

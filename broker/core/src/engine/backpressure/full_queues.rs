@@ -9,9 +9,11 @@ use std::collections::BTreeMap;
 use crate::budget::{Budget, Load};
 use crate::codec::packet::Publish;
 use crate::engine::deliver::queue_limits;
+use crate::engine::losses::Lost;
 use crate::engine::shared_subscriptions::MOVED_MAX;
 use crate::engine::split_borrows::{Backpressure, Deliveries};
-use crate::engine::{DropReason, Engine, EngineConfig};
+use crate::engine::{Engine, EngineConfig};
+use crate::loss_reason::LossReason;
 use crate::router::Subscriber;
 use crate::session::{Delivery, QueueLimits, Session, SessionSlot, Subscription, share_tag};
 use crate::state::{ALL_MARKERS, marker_filter};
@@ -211,11 +213,10 @@ impl Deliveries<'_> {
         let session = self.sessions.get_mut(slot).filter(|it| it.handover.is_none())?;
         session.queue.front().filter(|it| it.message.expires_at() <= now)?;
         let message = session.queue.pop()?.message;
-        session.drops.expired += 1;
+
         self.counters.queued_messages -= 1;
         self.counters.queued_bytes -= message.bytes() as u64;
-        self.counters.dropped.count(DropReason::Expired);
-        self.emit_expired(now, slot, &message);
+        self.record_loss(now, slot, LossReason::Expired, Lost::Queued(&message), "");
         Some(())
     }
 }

@@ -1,11 +1,12 @@
 //! Reports connections and refusals to the device registry (ADR 29). No client waits for a report.
 
+mod activity;
 mod reconcile;
 mod refusals;
 
 use std::sync::Arc;
 
-use broker_admin_api::RefusalKind;
+use broker_admin_api::PLUGIN_CLIENT_ID;
 use broker_policy::realm::login_name;
 
 use super::durable::{CommitLevel, Completion, ProposalResult, RaftAccess, needs_retry};
@@ -15,12 +16,12 @@ use crate::cluster_state::Feature;
 use crate::connection::{Connection, PendingConnect};
 use crate::connection_history::truncate;
 use crate::retained::RetainedSource;
-use crate::session::Session;
+use crate::session::{Session, SessionSlot};
 use crate::state::{
-    ConnectOptions, ConnectionInfo, DeviceChange, DeviceLimits, DeviceOperation, DeviceReport,
-    Operation, Presence, ReplicatedState, is_presence_filter,
+    AlertDelays, ConnectOptions, ConnectionInfo, DeviceChange, DeviceLimits, DeviceOperation,
+    DeviceReport, Operation, Presence, ReplicatedState, is_presence_filter,
 };
-use crate::types::{ConnectionId, Millis};
+use crate::types::{ClientId, ConnectionId, Millis};
 
 /// The minimum interval between a worker's proposals, unless a rule waits for them.
 const BATCH_MILLIS: u64 = 250;
@@ -28,8 +29,6 @@ const BATCH_MILLIS: u64 = 250;
 const REPORTS_MAX: usize = 256;
 /// Above this many pending retries, a disconnect is retried only if its device counts as online.
 const RETRIES_MAX: usize = 65_536;
-/// A takeover of a connection younger than this suggests that two devices share a client ID.
-const TAKEOVER_LOOP_MILLIS: u64 = 60_000;
 
 /// An engine's unproposed reports and timers.
 #[derive(Debug, Default)]
@@ -46,7 +45,10 @@ pub(super) struct DeviceReporter {
     disk_low_since: Option<Millis>,
     /// The time of the last erasure of a user.
     erased_at: Option<Millis>,
-    refusals: refusals::Throttle,
+    pub(super) activity: activity::Activities,
+    refusals_in_batch: usize,
+    /// Whether a connected device may have a problem, from which it could recover.
+    has_problems: bool,
     reconciler: reconcile::Reconciler,
 }
 
@@ -94,8 +96,8 @@ impl RaftAccess {
     }
 }
 
-/// `None` for an HTTP caller, or if a name is too long for the registry.
-fn device_report(session: &Session, change: DeviceChange) -> Option<DeviceReport> {
+/// A session's client ID and username. `None` for an HTTP caller, or if a name is too long.
+fn registered_names(session: &Session) -> Option<(ClientId, Option<Arc<str>>)> {
     let (client_id, stored) = (&session.client_id, session.identity.username.as_ref());
     let name = login_name(stored.map(|it| &**it));
     if client_id.is_http()
@@ -104,12 +106,12 @@ fn device_report(session: &Session, change: DeviceChange) -> Option<DeviceReport
         return None;
     }
     let shared = stored.filter(|it| name == Some(&***it)).cloned();
-    Some(DeviceReport {
-        client_id: client_id.clone(),
-        username: shared.or_else(|| name.map(Arc::from)),
-        change,
-        event_fields: None,
-    })
+    Some((client_id.clone(), shared.or_else(|| name.map(Arc::from))))
+}
+
+fn device_report(session: &Session, change: DeviceChange) -> Option<DeviceReport> {
+    let (client_id, username) = registered_names(session)?;
+    Some(DeviceReport { client_id, username, change, event_fields: None })
 }
 
 impl Engine {
@@ -126,7 +128,7 @@ impl Engine {
         if reporter.batch_due_at().is_some_and(|at| at <= now) {
             if reporter.proposed_at.plus(BATCH_MILLIS) <= now {
                 reporter.proposed_at = now;
-                reporter.refusals.next_batch();
+                reporter.refusals_in_batch = 0;
             }
             self.devices().propose_device_reports();
         }
@@ -139,11 +141,15 @@ impl Devices<'_> {
         let connection = self.connections.get(id).filter(|it| it.is_open())?;
         let session = self.sessions.get(connection.session?)?;
         let rotated = u8::from(session.identity.has_rotated) * ConnectionInfo::ROTATED;
+        let activity = self.durable.devices.activity.get(connection.session?);
+        let is_assigned = activity.is_some_and(|it| it.has_assigned_id) && self.tracks_activity();
         let info = ConnectionInfo {
             claim: session.claim,
             connected_at: connection.connected_at,
             address: self.connections.address(id),
-            protocol_level: connection.version.level() | rotated,
+            protocol_level: connection.version.level()
+                | rotated
+                | (u8::from(is_assigned) * ConnectionInfo::ASSIGNED),
             keep_alive_seconds: (connection.keep_alive_millis / 1_500) as u16,
             is_bridge: connection.is_bridge,
         };
@@ -166,6 +172,8 @@ impl Devices<'_> {
         pending: &PendingConnect,
         event_fields: Option<String>,
     ) -> bool {
+        let Some(slot) = self.connections.get(id).and_then(|it| it.session) else { return false };
+        self.durable.devices.activity.reset(slot);
         let is_enabled = self.durable.device_registry(self.config).is_some();
         let may_be_enabled = || {
             self.config.devices.enabled != Some(false)
@@ -175,17 +183,22 @@ impl Devices<'_> {
             return false;
         }
         self.start_reconciling(now);
-        let Some((state, session, connection)) = self.device_info(id).filter(|_| is_enabled) else {
+        let is_plugin = pending
+            .client_id
+            .as_str()
+            .rsplit_once(PLUGIN_CLIENT_ID)
+            .is_some_and(|it| it.1.len() == 8);
+        // With a persistent session, a client can return under its assigned ID.
+        self.durable.devices.activity.of(slot).has_assigned_id =
+            (pending.is_client_id_assigned || is_plugin) && pending.session_expiry_seconds == 0;
+        let Some((_, session, connection)) = self.device_info(id).filter(|_| is_enabled) else {
             return false;
         };
         let expiry_seconds =
             pending.session_expiry_seconds.min(self.config.sessions.expiry_max_seconds);
         let options = Some(ConnectOptions { clean_start: pending.clean_start, expiry_seconds });
         let change = DeviceChange::Connected { connection, last_seen: now, options };
-        let (Some(slot), Some(report)) = (state.session, device_report(session, change)) else {
-            return false;
-        };
-        self.durable.devices.refusals.reset(slot);
+        let Some(report) = device_report(session, change) else { return false };
         if self.is_reporting_paused(now) {
             self.durable.devices.reconciler.request_check(now);
             return true;
@@ -213,8 +226,6 @@ impl Devices<'_> {
         let enabled_at = self.durable.devices.enabled_at;
         let may_be_unknown = enabled_at.is_none_or(|at| connection.connected_at <= at);
         let reason = reason.to_owned();
-        let is_loop =
-            reason == "takenover" && at.since(connection.connected_at) < TAKEOVER_LOOP_MILLIS;
         // The process may exit before the next batch.
         let is_shutdown = reason == "server_shutting_down";
         let change =
@@ -226,8 +237,12 @@ impl Devices<'_> {
         {
             return true;
         }
-        if let Some(slot) = slot.filter(|_| is_loop) {
-            self.report_refusal(slot, RefusalKind::TakenOver, None, |_| String::new());
+        if let Some(slot) = slot {
+            self.report_recovery(at, slot, at);
+            let published_at = self.durable.devices.activity.published_at(slot);
+            if published_at.is_some() || self.config.devices.silent_alert_seconds > 0 {
+                self.report_published(slot, connection.connected_at);
+            }
         }
         if event_fields.is_some() {
             report.event_fields = event_fields;
@@ -240,6 +255,14 @@ impl Devices<'_> {
             self.propose_device_reports();
         }
         true
+    }
+
+    /// Reports when a session's connection last published.
+    fn report_published(&mut self, slot: SessionSlot, connected_at: Millis) {
+        let at = self.durable.devices.activity.published_at(slot);
+        let session = self.sessions.get(slot).filter(|_| self.tracks_activity());
+        let change = DeviceChange::Published { connected_at, at };
+        self.durable.devices.pending.extend(session.and_then(|it| device_report(it, change)));
     }
 
     /// Proposes the pending reports.
@@ -261,10 +284,22 @@ impl Devices<'_> {
                 *may_be_unknown &= Some(connection.connected_at) > self.durable.devices.erased_at;
             }
         }
-        let broker_config::Devices { entries_max, age_max_seconds, .. } = self.config.devices;
-        let (worker, limits) = (self.config.worker, DeviceLimits { entries_max, age_max_seconds });
+        let (worker, config) = (self.config.worker, self.config.devices);
+        let limits = DeviceLimits {
+            entries_max: config.entries_max,
+            age_max_seconds: config.age_max_seconds,
+        };
+        let delays = AlertDelays {
+            offline: config.offline_alert_seconds,
+            silent: config.silent_alert_seconds,
+        };
         let wait = Completion::Devices(reports.clone());
-        let operation = Operation::Devices(DeviceOperation::Report { worker, limits, reports });
+        let operation =
+            Operation::Devices(if delays != AlertDelays::default() && self.tracks_activity() {
+                DeviceOperation::ReportWithAlerts { worker, limits, delays, reports }
+            } else {
+                DeviceOperation::Report { worker, limits, reports }
+            });
         self.durable.push_operation(&operation, wait, CommitLevel::Later);
     }
 
@@ -275,6 +310,14 @@ impl Devices<'_> {
         reports: Vec<DeviceReport>,
         result: ProposalResult,
     ) {
+        // A late report can raise an alert that no longer applies, so the scan must look again.
+        for report in
+            reports.iter().filter(|it| matches!(it.change, DeviceChange::Published { .. }))
+        {
+            if let Some(slot) = self.sessions.slot_of(report.client_id.as_str()) {
+                self.durable.devices.activity.of(slot).is_silent = None;
+            }
+        }
         if result == ProposalResult::Done {
             return;
         }
@@ -290,20 +333,25 @@ impl Devices<'_> {
                         self.durable.devices.reconciler.request_check(now);
                     }
                 }
-                DeviceChange::Disconnected { may_be_unknown, .. } if needs_retry(result) => {
-                    *may_be_unknown = true;
+                // The device repeats it, or it no longer matters.
+                DeviceChange::Refused { .. } | DeviceChange::Lost { .. } => {}
+                change if needs_retry(result) => {
+                    if let DeviceChange::Disconnected { may_be_unknown, .. } = change {
+                        *may_be_unknown = true;
+                    }
+                    let is_disconnect = matches!(change, DeviceChange::Disconnected { .. });
                     let is_online = |store: &Arc<ReplicatedState>| {
                         let (id, name) = (report.client_id.as_str(), report.username.as_deref());
                         store.devices().is_live(id, name)
                     };
                     if self.durable.devices.retries.len() < RETRIES_MAX
-                        || self.durable.store().is_some_and(is_online)
+                        || is_disconnect && self.durable.store().is_some_and(is_online)
                     {
                         self.durable.devices.retries.push(report);
                         self.start_reconciling(now);
                     }
                 }
-                DeviceChange::Disconnected { .. } | DeviceChange::Refused { .. } => {}
+                _ => {}
             }
         }
     }

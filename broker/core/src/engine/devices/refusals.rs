@@ -1,137 +1,144 @@
-//! Reports refusals to the device registry, at a bounded rate.
+//! Reports refusals and recoveries to the device registry, at a bounded rate.
 
 use std::sync::Arc;
 
 use broker_admin_api::RefusalKind;
-use broker_policy::Action;
+use broker_policy::Authorizer;
 
-use super::{DeviceReporter, device_report};
-use crate::codec::ReasonCode;
+use super::activity::{Problem, REPEAT_MILLIS};
+use super::device_report;
+use crate::cluster_state::Feature;
+use crate::connection::{Connection, PauseReason};
 use crate::connection_history::truncate;
 use crate::engine::RejectedClient;
 use crate::engine::split_borrows::Devices;
+use crate::loss_reason::{LossReason, Recovery};
 use crate::session::{Session, SessionSlot};
 use crate::state::{DeviceChange, DeviceReport};
-use crate::types::{ClientId, ConnectionId, Millis};
+use crate::types::{ClientId, Millis};
 
 /// Refusals per batch. Over the limit, a device's next refusal is reported instead.
 const BATCH_MAX: usize = 256;
-/// The interval between reports of a device's rejected connections.
-const REPEAT_MILLIS: u64 = 60_000;
+/// A problem that has not recurred for this long is over, if the device has published since.
+const FORGOTTEN_MILLIS: u64 = 3_600_000;
+/// A Mosquitto bridge reports its state here, whether or not it may.
+const BRIDGE_STATE_PREFIX: &str = "$SYS/broker/connection/";
 
-/// Limits each session to one report of each kind per minute and connection.
-#[derive(Debug, Default)]
-pub(super) struct Throttle {
-    /// The reported kinds as bits, by session slot.
-    reported: Vec<u16>,
-    in_batch: usize,
-}
-
-impl Throttle {
-    pub(super) fn reset(&mut self, slot: SessionSlot) {
-        if let Some(kinds) = self.reported.get_mut(slot as usize) {
-            *kinds = 0;
+impl Problem {
+    /// Whether the operation that failed has succeeded since.
+    pub(super) fn is_solved(&self, session: &Session, connection: &Connection) -> bool {
+        let topic = self.topic.as_deref().unwrap_or_default();
+        match self.reason.recovery() {
+            Recovery::Publish | Recovery::Store => self.has_succeeded,
+            Recovery::Subscribe => {
+                self.has_succeeded || session.subscription_index(topic).is_some()
+            }
+            Recovery::Delivery => {
+                connection.counts.sent > self.sent
+                    && self
+                        .reason
+                        .denied_action()
+                        .is_none_or(|it| session.authorizer.allows(it, topic))
+            }
+            Recovery::Resume => !connection.pauses.contains(PauseReason::RateLimit),
+            Recovery::Reconnect => false,
         }
     }
-
-    pub(super) fn next_minute(&mut self) {
-        self.reported.clear();
-        self.next_batch();
-    }
-
-    pub(super) const fn next_batch(&mut self) {
-        self.in_batch = 0;
-    }
-
-    /// Strangers and healthy fleets can cause these kinds, so they get only half of a batch.
-    const fn has_capacity(&self, kind: RefusalKind) -> bool {
-        let is_common = matches!(kind, RefusalKind::Connect | RefusalKind::NoSubscribers);
-        self.in_batch < if is_common { BATCH_MAX / 2 } else { BATCH_MAX }
-    }
-
-    #[inline]
-    fn allows(&self, slot: SessionSlot, kind: RefusalKind) -> bool {
-        self.reported.get(slot as usize).is_none_or(|kinds| kinds & (1 << kind as u16) == 0)
-            && self.has_capacity(kind)
-    }
-
-    fn mark_reported(&mut self, slot: SessionSlot, kind: RefusalKind) {
-        self.reported.resize(self.reported.len().max(slot as usize + 1), 0);
-        self.reported[slot as usize] |= 1 << kind as u16;
-    }
 }
 
-fn refusal_change(
-    at: Option<Millis>,
-    kind: RefusalKind,
-    topic: Option<&str>,
-    rule: &str,
-) -> DeviceChange {
-    let (topic, rule) = (topic.map(|it| truncate(it).to_owned()), truncate(rule).to_owned());
-    DeviceChange::Refused { at, kind, topic, rule }
-}
-
-impl DeviceReporter {
-    fn push_refusal(&mut self, report: DeviceReport) {
-        self.refusals.in_batch += 1;
-        self.pending.push(report);
-    }
+/// The ACL that denies a topic. Empty if the topic is reserved, or an identity provider has decided.
+fn deciding_acl(authorizer: &Authorizer, reason: LossReason, topic: Option<&str>) -> String {
+    let explanation = reason.denied_action().zip(topic).map(|it| authorizer.explain(it.0, it.1));
+    explanation.filter(|it| !it.is_allowed).map(|it| it.to_string()).unwrap_or_default()
 }
 
 impl Devices<'_> {
-    /// Reports a refusal of a session. `rule` must not reveal a payload.
-    #[inline]
-    pub(in crate::engine) fn report_refusal(
+    pub(super) fn tracks_activity(&self) -> bool {
+        self.durable
+            .device_registry(self.config)
+            .is_some_and(|it| it.has_feature(Feature::DeviceActivity))
+    }
+
+    /// Whether the registry is enabled and has room on disk.
+    fn records_refusals(&self) -> bool {
+        self.durable.device_registry(self.config).is_some_and(|it| !it.is_disk_low())
+    }
+
+    /// Strangers and healthy fleets can cause two reasons, so those get only half of a batch.
+    fn has_capacity(&self, reason: LossReason) -> bool {
+        let is_common = matches!(reason, LossReason::ConnectRejected | LossReason::NoSubscribers);
+        self.durable.devices.refusals_in_batch < if is_common { BATCH_MAX / 2 } else { BATCH_MAX }
+    }
+
+    fn push_refusal(
         &mut self,
-        slot: SessionSlot,
-        kind: RefusalKind,
-        topic: Option<&str>,
-        rule: impl FnOnce(&Session) -> String,
+        (client_id, username): (ClientId, Option<Arc<str>>),
+        at: Option<Millis>,
+        reason: LossReason,
+        (topic, rule): (Option<&str>, &str),
     ) {
-        if self.durable.device_registry(self.config).is_some_and(|it| !it.is_disk_low())
-            && self.durable.devices.refusals.allows(slot, kind)
-            && let Some(session) = self.sessions.get(slot)
-        {
-            self.durable.devices.refusals.mark_reported(slot, kind);
-            let is_delivery = matches!(kind, RefusalKind::Receive | RefusalKind::QueueFull);
-            let at = self
-                .connections
-                .of_session(session)
-                .filter(|_| !is_delivery)
-                .map(|it| it.last_received);
-            if let Some(report) =
-                device_report(session, refusal_change(at, kind, topic, &rule(session)))
-            {
-                self.durable.devices.push_refusal(report);
-            }
+        if topic.is_some_and(|it| it.starts_with(BRIDGE_STATE_PREFIX)) {
+            return;
         }
-    }
-
-    /// Reports a message that exceeds the session's Maximum Packet Size.
-    #[cold]
-    pub(in crate::engine) fn report_too_large(&mut self, slot: SessionSlot, topic: &str) {
-        let rule = |_: &_| "the message exceeds the client's Maximum Packet Size".to_owned();
-        self.report_refusal(slot, RefusalKind::PacketSize, Some(topic), rule);
-    }
-
-    /// Reports an authorisation failure, with the deciding ACL.
-    #[cold]
-    pub(in crate::engine) fn report_denied(
-        &mut self,
-        slot: SessionSlot,
-        action: Action,
-        topic: &str,
-    ) {
-        let kind = match action {
-            Action::Publish => RefusalKind::Publish,
-            Action::Receive => RefusalKind::Receive,
-            _ => RefusalKind::Subscribe,
+        let (topic, rule) = (topic.map(|it| truncate(it).to_owned()), truncate(rule).to_owned());
+        let change = match self.tracks_activity() {
+            true => DeviceChange::Lost { at, reason, topic, rule },
+            // Nothing but a new connection would end it.
+            false if reason.priority() == 1 => return,
+            false => DeviceChange::Refused { at, kind: reason.kind(), topic, rule },
         };
-        self.report_refusal(slot, kind, Some(topic), |session| {
-            let explanation = session.authorizer.explain(action, topic);
-            // The topic is reserved, or an identity provider has decided.
-            if explanation.is_allowed { String::new() } else { explanation.to_string() }
-        });
+        let reporter = &mut self.durable.devices;
+        reporter.refusals_in_batch += 1;
+        reporter.has_problems = true;
+        reporter.pending.push(DeviceReport { client_id, username, change, event_fields: None });
+    }
+
+    /// Reports a session's loss. Returns false if it only repeats an earlier one.
+    pub(in crate::engine) fn report_loss(
+        &mut self,
+        now: Millis,
+        slot: SessionSlot,
+        reason: LossReason,
+        topic: Option<&str>,
+        detail: &str,
+    ) -> bool {
+        let Some(session) = self.sessions.get(slot) else { return false };
+        let sent = self.connections.of_session(session).map_or(0, |it| it.counts.sent);
+        let may_report = self.has_capacity(reason);
+        let is_new = self.durable.devices.activity.of(slot).record_loss(
+            (now, sent),
+            reason,
+            topic,
+            may_report,
+        );
+        if is_new
+            && self.records_refusals()
+            && let Some(client) = super::registered_names(session)
+        {
+            let acl = deciding_acl(&session.authorizer, reason, topic);
+            let rule = if detail.is_empty() { &acl } else { detail };
+            self.push_refusal(client, Some(now), reason, (topic, rule));
+        }
+        is_new
+    }
+
+    /// Reports the loss of a registered client that need not be on this engine, unless another user
+    /// has its client ID by now.
+    pub(in crate::engine) fn report_loss_of(
+        &mut self,
+        client_id: &ClientId,
+        is_user: impl Fn(Option<&str>) -> bool,
+        reason: LossReason,
+        details: (Option<&str>, &str),
+    ) {
+        if self.records_refusals()
+            && self.has_capacity(reason)
+            && let Some(device) = self.durable.store().and_then(|it| it.device(client_id.as_str()))
+            && is_user(device.username.as_deref())
+        {
+            let client = (client_id.clone(), device.username.map(Arc::from));
+            self.push_refusal(client, None, reason, details);
+        }
     }
 
     /// Reports a rejected connection, if it claims to be a registered device with that device's user.
@@ -139,56 +146,55 @@ impl Devices<'_> {
         &mut self,
         now: Millis,
         who: RejectedClient<'_>,
-        reason: &str,
+        why: &str,
     ) {
-        let kind = RefusalKind::Connect;
-        if let Some(store) = self.durable.device_registry(self.config).filter(|it| !it.is_disk_low())
-            && self.durable.devices.refusals.has_capacity(kind)
+        let reason = LossReason::ConnectRejected;
+        if self.records_refusals()
+            && self.has_capacity(reason)
             // A failed TLS handshake reveals only the certificate's name.
-            && let Some(client_id) = who.client_id.or(who.username)
+            && let Some((client_id, store)) = who.client_id.or(who.username).zip(self.durable.store())
             && let Some(entry) = store.devices().registration(client_id, who.username)
             && entry.refusal.is_none_or(|(last, at)| {
-                last != kind || at < entry.connection.connected_at || now.since(at) >= REPEAT_MILLIS
+                last != RefusalKind::Connect
+                    || at < entry.connection.connected_at
+                    || now.since(at) >= REPEAT_MILLIS
             })
         {
-            let (client_id, username) = (ClientId::new(client_id), who.username.map(Arc::from));
-            let change = refusal_change(Some(now), kind, None, reason);
-            let report = DeviceReport { client_id, username, change, event_fields: None };
-            self.durable.devices.push_refusal(report);
+            let client = (ClientId::new(client_id), who.username.map(Arc::from));
+            self.push_refusal(client, Some(now), reason, (None, why));
         }
     }
 
-    /// Reports the error for which the broker closes a connection.
-    pub(in crate::engine) fn report_fault(
+    /// Reports that a connected session's problem is over, if it last occurred before `before`.
+    /// Returns false while it lasts.
+    pub(super) fn report_recovery(
         &mut self,
-        id: ConnectionId,
-        code: ReasonCode,
-        text: &str,
-    ) {
-        let kind = match code {
-            ReasonCode::PacketTooLarge => RefusalKind::PacketSize,
-            ReasonCode::QuotaExceeded | ReasonCode::MessageRateTooHigh => RefusalKind::Quota,
-            // Rebalancing and draining are no fault of the device.
-            ReasonCode::UseAnotherServer | ReasonCode::ServerMoved => return,
-            _ => RefusalKind::Closed,
+        now: Millis,
+        slot: SessionSlot,
+        before: Millis,
+    ) -> bool {
+        let Some(activity) = self.durable.devices.activity.get(slot) else { return true };
+        let Some((problem, session)) = activity.problem.as_ref().zip(self.sessions.get(slot))
+        else {
+            return true;
         };
-        if let Some(slot) = self.connections.get(id).and_then(|it| it.session) {
-            self.report_refusal(slot, kind, None, |_| text.to_owned());
+        let is_forgotten = activity.published_at() > Some(problem.at.plus(FORGOTTEN_MILLIS));
+        let is_solved = |connection| problem.at <= before && problem.is_solved(session, connection);
+        if !is_forgotten && !self.connections.of_session(session).is_some_and(is_solved) {
+            return false;
         }
-    }
-
-    /// Reports a durable session whose full queue has started to drop messages.
-    pub(in crate::engine) fn report_queue_overflow(&mut self, client_id: &ClientId) {
-        let kind = RefusalKind::QueueFull;
-        if let Some(store) =
-            self.durable.device_registry(self.config).filter(|it| !it.is_disk_low())
-            && self.durable.devices.refusals.has_capacity(kind)
-            && let Some(device) = store.device(client_id.as_str())
-        {
-            let (client_id, username) = (client_id.clone(), device.username.map(Arc::from));
-            let change = refusal_change(None, kind, None, "");
-            let report = DeviceReport { client_id, username, change, event_fields: None };
-            self.durable.devices.push_refusal(report);
-        }
+        let change = DeviceChange::Recovered { reason: problem.reason, until: now };
+        let displaced =
+            self.durable.devices.activity.of(slot).problem.take().and_then(|it| it.displaced);
+        let report = device_report(session, change).filter(|_| self.tracks_activity());
+        self.durable.devices.pending.extend(report);
+        let is_open = |it: &Problem| {
+            self.connections.of_session(session).is_some_and(|on| !it.is_solved(session, on))
+        };
+        let Some(earlier) = displaced.filter(|it| !is_forgotten && is_open(it)) else {
+            return true;
+        };
+        self.report_loss(now, slot, earlier.reason, earlier.topic.as_deref(), "");
+        false
     }
 }

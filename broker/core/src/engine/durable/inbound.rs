@@ -9,12 +9,14 @@ use crate::cluster_state::Feature;
 use crate::codec::ReasonCode;
 use crate::codec::packet::Publish;
 use crate::connection::slot_of;
+use crate::engine::Effect;
 use crate::engine::Profile;
 use crate::engine::durable::RaftAccess;
 use crate::engine::reason::of_limit;
 use crate::engine::split_borrows::{Deliveries, Proposals};
 use crate::feed::Stamp;
 use crate::forward_batch_format::Forwarded;
+use crate::loss_reason::LossReason;
 use crate::router::{Author, Message, Route};
 use crate::session::SessionSlot;
 use crate::state::{
@@ -53,10 +55,23 @@ impl Engine {
     pub fn count_drops(&mut self, drops: &Drops) {
         let dropped = &mut self.counters.dropped;
         dropped.queue_full += drops.queue_full;
-        dropped.publish_denied += drops.publish_denied;
+        dropped.publish_denied += drops.publish_denied - drops.denied.len() as u64;
         dropped.expired += drops.expired;
+        dropped.session_ended += drops.session_ended;
+        self.counters.limits.retained += drops.not_retained;
         self.deliveries().emit_state_drops(&drops.undelivered);
-        drops.dropping.iter().for_each(|client_id| self.devices().report_queue_overflow(client_id));
+        for client_id in &drops.dropping {
+            self.devices().report_loss_of(client_id, |_| true, LossReason::QueueFull, (None, ""));
+            self.effects.push(Effect::Dropping { client_id: client_id.clone() });
+        }
+        for (client_id, username, topic) in &drops.denied {
+            self.deliveries().record_deferred_loss(
+                (client_id.as_str(), username.as_deref()),
+                LossReason::WillDenied,
+                topic,
+                "",
+            );
+        }
     }
 }
 

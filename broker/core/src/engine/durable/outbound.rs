@@ -3,12 +3,10 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use broker_policy::Action;
-
+use super::super::Engine;
 use super::super::close::WillAction;
 use super::super::outgoing::Sent;
 use super::super::output_buffers::AckPacket;
-use super::super::{DropReason, Engine};
 use super::outcomes::ProposalResult;
 use super::retry::needs_retry;
 use super::{CommitLevel, Completion};
@@ -16,8 +14,9 @@ use crate::budget::Load;
 use crate::codec::ReasonCode;
 use crate::connection::{ConnectionSlot, WINDOW_MIN};
 use crate::engine::durable::RaftAccess;
+use crate::engine::losses::Lost;
 use crate::engine::split_borrows::{Deliveries, Proposals};
-use crate::engine::trace::TracedDrop;
+use crate::loss_reason::LossReason;
 use crate::message_store::Health;
 use crate::retained::RetainedMessage;
 use crate::router::Message;
@@ -157,9 +156,13 @@ impl Proposals<'_> {
         }
         let dup = session.durable.as_ref().is_some_and(|view| seq <= view.sent_to);
         if message.expires_at() <= now && !dup {
-            session.drops.expired += 1;
-            self.counters.dropped.count(DropReason::Expired);
-            self.deliveries().emit_expired_stored(now, slot, &message);
+            self.deliveries().record_loss(
+                now,
+                slot,
+                LossReason::Expired,
+                Lost::Stored(&message),
+                "",
+            );
             self.complete_seq(slot, seq);
             return None;
         }
@@ -180,7 +183,7 @@ impl Proposals<'_> {
                     || !session.is_copy_superseded(seq, &message, retain)
             }),
         };
-        self.counters.dropped.receive_denied += u64::from(may_take == Some(false));
+
         let response = match may_take {
             Some(true) => self.deliveries().provider_allows(now, connection, message.topic()),
             _ => Some(false),
@@ -188,8 +191,8 @@ impl Proposals<'_> {
         let Some(is_allowed) = response else { return self.resume_from(slot, seq) };
         if !is_allowed {
             if may_take.is_some() {
-                self.devices().report_denied(slot, Action::Receive, message.topic());
-                self.outputs().tap(|tap| tap.trace_queued_drop(slot, &message, TracedDrop::Denied));
+                let lost = Lost::Queued(&message);
+                self.deliveries().record_loss(now, slot, LossReason::ReceiveDenied, lost, "");
                 let tag = share.as_ref().filter(|_| !dup || qos != QoS::ExactlyOnce);
                 self.connections.decline(now, tag, || Some(message));
             }
@@ -203,9 +206,9 @@ impl Proposals<'_> {
         self.order.conflicts.record_queued(now, (self.sessions, slot), &message);
         let message = self.with_missed_count(slot, share.as_ref(), &message).unwrap_or(message);
         let delivery = Delivery { subscription_ids, share, ..Delivery::new(message, qos, retain) };
-        let sent = self.outputs().send_delivery(now, connection, &delivery, Some(packet_id), dup);
+        let sent =
+            self.deliveries().send_delivery(now, connection, &delivery, Some(packet_id), dup);
         if sent == Sent::TooLarge {
-            self.devices().report_too_large(slot, delivery.message.topic());
             self.sessions.get_mut(slot)?.in_flight.remove_unsent(packet_id);
             self.complete_seq(slot, seq);
         }

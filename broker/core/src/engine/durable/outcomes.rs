@@ -1,7 +1,5 @@
 //! Handles the outcomes of proposed operations, and sends the responses that awaited them.
 
-use broker_admin_api::RefusalKind;
-
 use super::super::close::WillAction;
 use super::super::output_buffers::AckPacket;
 use super::super::{Claim, DropReason, Engine, Profile, ProposalId, SessionsOutcome};
@@ -270,6 +268,10 @@ impl Engine {
     ) {
         self.sequencing().resolve_closed_qos2(proposal, result == ProposalResult::Done);
         let Some(id) = self.proposals.remove(&proposal) else { return };
+        let is_refused = matches!(result, ProposalResult::Full | ProposalResult::Refused);
+        if is_refused || result == ProposalResult::Done {
+            self.deliveries().record_commit(now, id, is_refused.then_some(why_refused));
+        }
         let Some(connection) = self.connections.get_mut(id) else { return };
         let is_v5 = connection.version.is_v5();
         // Mosquitto does not report full subscriber queues to publishers.
@@ -277,7 +279,7 @@ impl Engine {
         let kind = connection.pending_acks.as_ref().and_then(|acks| acks.kind_of(proposal));
         let refusal = match result {
             ProposalResult::Done | ProposalResult::Attached { .. } | ProposalResult::Key(_) => None,
-            // MQTT 3.1.1 has no negative acknowledgement, so the message is dropped silently.
+            // MQTT 3.1.1 has no negative acknowledgement, so only the broker reports the drop.
             ProposalResult::Full if !reports_full => None,
             ProposalResult::Full | ProposalResult::Refused if is_v5 => {
                 Some(ReasonCode::QuotaExceeded)
@@ -291,24 +293,19 @@ impl Engine {
             | ProposalResult::Refused
             | ProposalResult::Unavailable
             | ProposalResult::Unknown => {
-                return self.close(now, id, None, WillAction::Published);
+                let fault = is_refused.then_some(ReasonCode::QuotaExceeded.into());
+                return self.close(now, id, fault, WillAction::Published);
             }
             ProposalResult::Stale => {
                 let fault = Some(ReasonCode::SessionTakenOver.into());
                 return self.close(now, id, fault, WillAction::Published);
             }
         };
-        let session = connection.session;
         if let Some(acks) = &mut connection.pending_acks {
             if refusal == Some(ReasonCode::QuotaExceeded) {
                 acks.set_reason(proposal, why_refused);
             }
             acks.mark_ready(proposal, refusal);
-        }
-        if let Some(slot) =
-            session.filter(|_| matches!(result, ProposalResult::Full | ProposalResult::Refused))
-        {
-            self.devices().report_refusal(slot, RefusalKind::Quota, None, |_| why_refused.into());
         }
         self.deliveries().send_ready_acks(id);
         self.try_resume(now, id);

@@ -52,14 +52,27 @@ impl Engine {
             filters.push(match position < self.config.sessions.subscription_limit() {
                 true if served.contains_key(&position) => Err(served[&position]),
                 true => filter.and_then(|filter| {
-                    self.deliveries().check_subscription(slot, &filter, subscribe.subscription_id)
+                    self.deliveries().check_subscription(
+                        now,
+                        slot,
+                        &filter,
+                        subscribe.subscription_id,
+                    )
                 }),
                 // Filters beyond the session's limit are rejected unchecked.
                 false => Err(ReasonCode::QuotaExceeded),
             });
         }
         self.deliveries().limit_uncommitted_filters(slot, &mut filters);
-        self.proposals().charge_subscribe((id, slot), subscribe.packet_id, &mut filters);
+        for (position, filter) in subscriptions_after_hooks(subscribe, hook_results).enumerate() {
+if let (Ok(it), Err(code), false) = (filter, &filters[position], served.contains_key(&position)) {
+self.counters.limits.count_subscription(*code);
+if *code == ReasonCode::QuotaExceeded {
+self.deliveries().record_subscription_limit(now, slot, it.filter);
+}
+}
+}
+self.proposals().charge_subscribe((id, slot), subscribe.packet_id, &mut filters);
         let subscriptions: Vec<SubscriptionState> =
             filters.iter().flatten().map(subscription_state).collect();
         let Some(session) = self.sessions.get_mut(slot) else { return };

@@ -1,6 +1,5 @@
 //! Events for messages that are dropped, expire or fail schema validation.
 
-use broker_admin_api::RefusalKind;
 use broker_policy::external_user::displayed_username;
 use data_encoding::HEXLOWER;
 use serde_json::{Value, json};
@@ -12,12 +11,12 @@ use crate::codec::packet::{Publish, PublishProperties};
 use crate::engine::durable::RaftAccess;
 use crate::engine::publish::CONTROL_PREFIX;
 use crate::engine::split_borrows::{Deliveries, Feeds};
-use crate::engine::trace::TracedDrop;
 use crate::feed::Stamp;
-use crate::message_store::StoredMessage;
-use crate::router::{Author, Message};
+use crate::loss_reason::LossReason;
+
+use crate::router::Author;
 use crate::session::SessionSlot;
-use crate::state::{DropCause, Selection, UNDELIVERED_TOPIC, Undelivered};
+use crate::state::{Selection, UNDELIVERED_TOPIC, Undelivered};
 use crate::types::Millis;
 use crate::validation::Failure;
 
@@ -41,22 +40,6 @@ const PAYLOAD_BYTES_MAX: usize = 64 * 1024;
 
 impl Feeds<'_> {
     /// Emits the event for a client's message that reaches no subscriber.
-    #[inline]
-    pub(in crate::engine) fn emit_dropped(
-        &mut self,
-        now: Millis,
-        slot: SessionSlot,
-        publish: &Publish<'_>,
-        reason_code: ReasonCode,
-    ) {
-        if reason_code == ReasonCode::NoMatchingSubscribers {
-            let kind = RefusalKind::NoSubscribers;
-            self.devices().report_refusal(slot, kind, Some(publish.topic), |_| String::new());
-        }
-        self.emit_message_dropped(now, slot, publish, reason_code);
-    }
-
-    /// Like [`Self::emit_dropped`], without recording a rejection for the client.
     #[inline]
     pub(in crate::engine) fn emit_message_dropped(
         &mut self,
@@ -82,79 +65,48 @@ impl Feeds<'_> {
 
 impl Deliveries<'_> {
     /// Emits the event for a delivery dropped for this session.
-    #[cold]
     pub(in crate::engine) fn emit_undelivered(
         &mut self,
         now: Millis,
         slot: SessionSlot,
         publish: &Publish<'_>,
         author: Option<Author<'_>>,
-        loss: DropCause,
+        reason: LossReason,
     ) {
-        self.outputs().tap(|tap| tap.trace_drop(slot, publish, TracedDrop::Undelivered(loss)));
-        if loss != DropCause::Expired {
-            self.devices().report_refusal(
-                slot,
-                RefusalKind::QueueFull,
-                Some(publish.topic),
-                |_| String::new(),
-            );
-        }
-        if let Some(stamp) = self.feeds().event_stamp(now, Event::DeliveryDropped, slot) {
-            self.emit_delivery_drop(stamp, publish, author, loss);
-        }
-    }
-
-    /// Emits the event for a message that expired in an in-memory queue.
-    #[cold]
-    pub(in crate::engine) fn emit_expired(
-        &mut self,
-        now: Millis,
-        slot: SessionSlot,
-        message: &Message,
-    ) {
-        self.outputs().tap(|tap| tap.trace_queued_drop(slot, message, TracedDrop::EXPIRED));
-        if let Some(stamp) = self.feeds().event_stamp(now, Event::DeliveryDropped, slot)
-            && let Some(publish) = message.as_publish()
+        if matches!(reason, LossReason::QueueFull | LossReason::SlowConsumer | LossReason::Expired)
+            && let Some(stamp) = self.feeds().event_stamp(now, Event::DeliveryDropped, slot)
         {
-            self.emit_delivery_drop(stamp, &publish, message.author(), DropCause::Expired);
-        }
-    }
-
-    /// Emits the event for a message that expired in a durable queue.
-    #[cold]
-    pub(in crate::engine) fn emit_expired_stored(
-        &mut self,
-        now: Millis,
-        slot: SessionSlot,
-        message: &StoredMessage,
-    ) {
-        self.outputs().tap(|tap| tap.trace_stored_expiry(slot, message));
-        if let Some(stamp) = self.feeds().event_stamp(now, Event::DeliveryDropped, slot) {
-            self.emit_stored_drop(stamp, message, DropCause::Expired);
+            self.emit_delivery_drop(stamp, publish, author, reason);
         }
     }
 
     /// Emits events for an expiring in-memory session's queue, except redispatched messages.
     #[cold]
     pub(in crate::engine) fn emit_expired_queue(&mut self, now: Millis, slot: SessionSlot) {
-        let is_wanted =
-            self.durable.wants_event(Event::DeliveryDropped) || self.connections.taps.is_some();
+        let is_wanted = self.durable.wants_undelivered() || self.connections.taps.is_some();
         let Some(session) = self.sessions.get(slot).filter(|_| is_wanted) else { return };
         let own = session.queue.iter().filter(|delivery| delivery.share.is_none());
         let messages: Vec<_> = own.map(|delivery| delivery.message.clone()).collect();
-        messages.iter().for_each(|message| self.emit_expired(now, slot, message));
+        for (publish, message) in messages.iter().filter_map(|it| Some((it.as_publish()?, it))) {
+            self.outputs().tap(|tap| tap.trace_loss(slot, &publish, LossReason::Expired, ""));
+            self.emit_undelivered(now, slot, &publish, message.author(), LossReason::Expired);
+        }
     }
 
     /// Emits events for deliveries dropped by the replicated state.
     pub(in crate::engine) fn emit_state_drops(&mut self, drops: &[Undelivered]) {
         self.outputs().tap(|tap| tap.trace_state_drops(drops));
-        if !self.durable.wants_event(Event::DeliveryDropped) {
+        if !self.durable.wants_undelivered() {
             return;
         }
         for Undelivered { at, client_id, username, message, cause } in drops {
             let stamp = Stamp::of(*at, client_id.as_str(), username.as_deref());
-            self.emit_stored_drop(stamp, message, *cause);
+            if self.durable.has_event_capacity()
+                && let Ok(message) = message.load()
+                && let Some(publish) = message.as_publish()
+            {
+                self.emit_delivery_drop(stamp, &publish, message.author(), *cause);
+            }
         }
     }
 
@@ -179,29 +131,19 @@ impl Deliveries<'_> {
         }
     }
 
-    fn emit_stored_drop(&mut self, stamp: Stamp, message: &StoredMessage, loss: DropCause) {
-        if self.durable.has_event_capacity()
-            && let Ok(message) = message.load()
-            && let Some(publish) = message.as_publish()
-        {
-            self.emit_delivery_drop(stamp, &publish, message.author(), loss);
-        }
-    }
-
     fn emit_delivery_drop(
         &mut self,
         stamp: Stamp,
         publish: &Publish<'_>,
         author: Option<Author<'_>>,
-        loss: DropCause,
+        loss: LossReason,
     ) {
         if !self.durable.has_event_capacity() || has_loop_guard(publish) {
             return;
         }
         let reason = match loss {
-            DropCause::QueueFull => "queue_full",
-            DropCause::SlowConsumer => "qos0_msg",
-            DropCause::Expired => "expired",
+            LossReason::SlowConsumer => "qos0_msg",
+            _ => loss.name(),
         };
         self.durable.emit(
             Event::DeliveryDropped,
@@ -212,6 +154,11 @@ impl Deliveries<'_> {
 }
 
 impl RaftAccess {
+    /// Whether a rule receives dropped deliveries.
+    pub(in crate::engine) fn wants_undelivered(&mut self) -> bool {
+        self.wants_event(Event::DeliveryDropped)
+    }
+
     /// Emits a schema failure event for a message or, without `publish`, for a connection.
     pub(in crate::engine) fn emit_schema_failure(
         &mut self,

@@ -10,13 +10,14 @@ use broker_policy::Action;
 use crate::codec::packet::{Publish, PublishAck};
 use crate::codec::{PublishHeader, ReasonCode};
 use crate::connection::{ConnectionSlot, Connections, HeldDelivery, slot_of};
+use crate::engine::Engine;
+use crate::engine::losses::Lost;
 use crate::engine::outgoing::{HookStage, Outgoing, Sent};
 use crate::engine::split_borrows::{Outputs, Proposals, Validation};
-use crate::engine::trace::TracedDrop;
 use crate::engine::validation::PASS_STEPS_MAX;
-use crate::engine::{DropReason, Engine};
 use crate::hook_retry::{Attempt, Retry, next_attempt};
 use crate::hooks::{HookEvent, HookResult, Ticket};
+use crate::loss_reason::LossReason;
 use crate::session::{Delivery, InFlight, ReaderTag, SessionSlot};
 use crate::state::LeaseEnd;
 use crate::topic::matches;
@@ -117,15 +118,15 @@ impl Engine {
             return self.send_pending(now, session);
         }
         let loss = match hook_result.refusal() {
-            Some((code, why)) => Some((
-                code.is_error().then_some(DropReason::ExtensionRefused),
-                TracedDrop::Withheld(why.redacted()),
-            )),
+            // A discard is not an error.
+            Some((code, why)) => {
+                Some((code.is_error().then_some(LossReason::ExtensionWithheld), why.redacted()))
+            }
             None if !client.authorizer.allows(Action::Receive, held.message.topic()) => {
-                Some((Some(DropReason::ReceiveDenied), TracedDrop::Denied))
+                Some((Some(LossReason::ReceiveDenied), ""))
             }
             None if held.message.expires_at() <= now && !header.dup => {
-                Some((Some(DropReason::Expired), TracedDrop::EXPIRED))
+                Some((Some(LossReason::Expired), ""))
             }
             None => None,
         };
@@ -138,13 +139,19 @@ impl Engine {
         outgoing.set_author(held.message.author());
         (outgoing.share, outgoing.hook_stage) =
             (held.share.clone().filter(|it| ReaderTag::is_tag(it)), HookStage::Released);
-        let is_sent = if let Some((reason, lost)) = loss {
-            reason.into_iter().for_each(|reason| self.counters.dropped.count(reason));
-            self.outputs().tap(|tap| tap.trace_unsent(slot, &publish, lost));
-            false
-        } else {
-            self.outputs().send_publish(now, slot, &mut outgoing, header, &held.ids) == Sent::Yes
-        };
+        match loss {
+            Some((Some(reason), why)) => {
+                let lost = Lost::Outbound(&publish, held.message.author());
+                self.deliveries().record_loss(now, session, reason, lost, why);
+            }
+            Some((None, why)) => {
+                self.outputs().tap(|tap| tap.trace_skipped(session, &publish, why))
+            }
+            None => {}
+        }
+        let is_sent = loss.is_none()
+            && self.deliveries().send_publish(now, slot, &mut outgoing, header, &held.ids)
+                == Sent::Yes;
         let is_dead_letter = matches!(&hook_result, HookResult::Refused(it) if it.is_dead_letter);
         // Another member gets the original, not what a hook made of it for this one.
         if !is_sent
@@ -154,7 +161,7 @@ impl Engine {
         {
             let mut original = Outgoing::from_stored(&original, &held.message);
             original.share = held.share;
-            self.outputs().decline(now, &original, header);
+            self.deliveries().decline(now, &original, header);
         }
         if let Some(packet_id) = header.packet_id.filter(|_| !is_sent) {
             let end = if is_dead_letter { LeaseEnd::Done } else { LeaseEnd::Passed };

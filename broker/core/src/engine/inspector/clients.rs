@@ -17,7 +17,7 @@ use crate::incremental_scan::Scan;
 use crate::policy_preview::{ReaderCopy, SessionCopy};
 use crate::session::inspect::{dormant_filters, filters, queued_summary, unix_seconds};
 use crate::session::{Session, SessionSlot};
-use crate::state::StoredQueue;
+use crate::state::{LiveActivity, StoredQueue};
 use crate::types::{ConnectionId, Millis, ProtocolVersion};
 
 impl Inspector<'_> {
@@ -106,6 +106,15 @@ impl Inspector<'_> {
     pub fn connection_of_client(&self, client_id: &str) -> Option<(ConnectionId, u8)> {
         let session = self.0.sessions.get(self.0.sessions.slot_of(client_id)?)?;
         self.0.connections.of_session(session).map(|it| (it.id, it.listener))
+    }
+
+    /// What this engine knows about a device, if that is connected to it.
+    #[must_use]
+    pub fn device_activity(&self, client_id: &str) -> Option<LiveActivity> {
+        let slot = self.0.sessions.slot_of(client_id)?;
+        let connection = self.0.connections.of_session(self.0.sessions.get(slot)?)?;
+        let published_at = self.0.durable.devices.activity.published_at(slot);
+        Some(LiveActivity { seen_at: connection.last_received, published_at })
     }
 
     /// The PUBLISH packets that a connection has sent.

@@ -4,13 +4,12 @@
 
 use std::borrow::Cow;
 
-use broker_admin_api::RefusalKind;
 use broker_config::Mqtt;
 use broker_policy::record::flags;
 use broker_policy::{Action, Authorizer};
 
 use super::super::reason::{self, Fault};
-use super::super::{DropReason, Engine, Profile};
+use super::super::{Engine, Profile};
 use super::CONTROL_PREFIX;
 use crate::codec::ReasonCode;
 use crate::codec::packet::{Publish, PublishProperties};
@@ -73,14 +72,6 @@ impl Engine {
             }
         }
         if self.listeners().is_payload_too_large(slot, publish) {
-            self.counters.dropped.count(DropReason::TooLarge);
-            let rule = |_: &_| "the payload exceeds the listener's limit".to_owned();
-            self.devices().report_refusal(
-                session,
-                RefusalKind::PacketSize,
-                Some(publish.topic),
-                rule,
-            );
             // Mosquitto uses a code that the specification does not define for PUBACK.
             return Ok(AdmitResult::Answer(match self.config.mqtt.profile {
                 Profile::Dunlin => ReasonCode::QuotaExceeded,
@@ -106,11 +97,6 @@ impl Engine {
         if self.deliveries().dispatch_command(slot, session, publish) {
             return Ok(AdmitResult::Answer(ReasonCode::Success));
         }
-        self.counters.dropped.count(DropReason::PublishDenied);
-        if let Some(session) = self.sessions.get_mut(session) {
-            session.drops.publish_denied += 1;
-        }
-        self.deliveries().log_denial(session, Action::Publish, publish.topic);
         Ok(AdmitResult::Answer(ReasonCode::NotAuthorized))
     }
 }

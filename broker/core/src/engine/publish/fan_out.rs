@@ -1,13 +1,13 @@
 //! Delivers a message along its route: to local sessions, other engines and shared subscriptions.
 
 use super::{Publisher, Scope};
+use crate::engine::losses::Lost;
 use crate::engine::outgoing::{HookStage, Outgoing};
 use crate::engine::split_borrows::{Deliveries, Routing};
-use crate::engine::trace::TracedDrop;
 use crate::forward_batch_format::Mark;
+use crate::loss_reason::LossReason;
 use crate::router::{OwnMessages, Route, Subscriber, Target, merge};
 use crate::session::{SessionSlot, Sessions};
-use crate::state::DropCause;
 use crate::topic::matches;
 use crate::types::Millis;
 
@@ -115,35 +115,14 @@ impl Deliveries<'_> {
         publisher: Option<SessionSlot>,
         route: &Route,
     ) {
-        if !route.denied.is_empty() {
-            self.counters.dropped.receive_denied += route.denied.len() as u64;
-            let publish = outgoing.publish;
-            if self.durable.device_registry(self.config).is_some() {
-                route.denied.iter().for_each(|slot| {
-                    self.devices().report_denied(
-                        *slot,
-                        broker_policy::Action::Receive,
-                        publish.topic,
-                    )
-                });
-            }
-            self.outputs().tap(move |tap| {
-                route
-                    .denied
-                    .iter()
-                    .for_each(|slot| tap.trace_drop(*slot, publish, TracedDrop::Denied));
-            });
+        for slot in &route.denied {
+            let lost = Lost::Outbound(outgoing.publish, None);
+            self.record_loss(now, *slot, LossReason::ReceiveDenied, lost, "");
         }
-        if outgoing.expires_at <= now && !route.targets.is_empty() {
-            self.counters.dropped.expired += route.targets.len() as u64;
+        if outgoing.expires_at <= now {
             for target in &route.targets {
-                self.emit_undelivered(
-                    now,
-                    target.session,
-                    outgoing.publish,
-                    outgoing.author(),
-                    DropCause::Expired,
-                );
+                let lost = Lost::Outbound(outgoing.publish, outgoing.author());
+                self.record_loss(now, target.session, LossReason::Expired, lost, "");
             }
             return;
         }

@@ -105,7 +105,7 @@ impl Engine {
             }
             AdmitResult::Answer(code) => {
                 self.outputs().tap(move |tap| tap.trace_undelivered(session, publish, code));
-                self.feeds().emit_dropped(now, session, publish, code);
+                self.deliveries().record_publish(now, session, publish, (code, false));
                 self.outputs().send_keyed_puback(id, packet_id, code, None);
             }
             AdmitResult::Delay | AdmitResult::Repeated(_) => {

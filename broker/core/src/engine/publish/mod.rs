@@ -40,6 +40,11 @@ impl Outcome {
     const fn new(reason_code: ReasonCode, proposal: Option<ProposalId>) -> Self {
         Self { reason_code, proposal, awaits_barrier: false }
     }
+
+    /// Its reason code, and whether a commit can still refuse the message.
+    pub(in crate::engine) const fn verdict(self) -> (ReasonCode, bool) {
+        (self.reason_code, self.proposal.is_some())
+    }
 }
 
 impl Engine {
@@ -89,9 +94,11 @@ impl Engine {
         if outcome.reason_code != ReasonCode::Success {
             self.outputs()
                 .tap(move |tap| tap.trace_undelivered(session, publish, outcome.reason_code));
-            if !is_reported {
-                self.feeds().emit_dropped(now, session, publish, outcome.reason_code);
-                self.config.disconnect_if_denied(self.callers.contains_key(&id), outcome)?;
+        }
+        if !is_reported {
+            self.deliveries().record_publish(now, session, publish, outcome.verdict());
+            if outcome.reason_code == ReasonCode::NotAuthorized {
+                self.config.disconnect_if_denied(self.callers.contains_key(&id))?;
             }
         }
         let own_copy = before.map(|before| (before, self.connections.output_bytes(slot)));
@@ -184,11 +191,9 @@ impl Engine {
 impl EngineConfig {
     /// Applies `mqtt.on_denial` to a rejected PUBLISH. An HTTP caller always gets its response.
     #[cold]
-    fn disconnect_if_denied(&self, is_http: bool, Outcome { reason_code, .. }: Outcome) -> Handled {
-        let disconnects = reason_code == ReasonCode::NotAuthorized
-            && self.mqtt.on_denial != OnDenial::Reject
-            && !is_http;
-        if disconnects { Err(reason_code.into()) } else { Ok(()) }
+    fn disconnect_if_denied(&self, is_http: bool) -> Handled {
+        let disconnects = self.mqtt.on_denial != OnDenial::Reject && !is_http;
+        if disconnects { Err(ReasonCode::NotAuthorized.into()) } else { Ok(()) }
     }
 }
 

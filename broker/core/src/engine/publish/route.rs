@@ -11,9 +11,10 @@ use super::{Outcome, expiry};
 use crate::codec::ReasonCode;
 use crate::codec::packet::Publish;
 use crate::engine::split_borrows::{Feeds, Proposals, Sequencing};
-use crate::engine::trace::{Source, TracedDrop};
+use crate::engine::trace::Source;
 use crate::forward_batch_format::{Mark, visit_batch};
 use crate::interest::Destination;
+use crate::loss_reason::LossReason;
 use crate::message_store::Health;
 use crate::router::{Route, hash_topic};
 use crate::session::{SessionSlot, Sessions, share_tag};
@@ -287,7 +288,7 @@ impl Engine {
             }
             LiveAudience::Group(_) if expires_at <= now => {
                 self.counters.dropped.count(DropReason::Expired);
-                self.outputs().tap(|tap| tap.trace_drop(None, &publish, TracedDrop::EXPIRED));
+                self.outputs().tap(|tap| tap.trace_loss(None, &publish, LossReason::Expired, ""));
             }
             LiveAudience::Group(tag) if share_tag::split(tag).1.is_some() => {
                 self.connections
@@ -301,8 +302,7 @@ impl Engine {
                     self.counters.shared_redispatched += 1;
                 } else {
                     self.counters.dropped.count(DropReason::NoSharedMember);
-                    self.outputs()
-                        .tap(|tap| tap.trace_drop(None, &publish, TracedDrop::NoMember(key)));
+                    self.outputs().tap(|tap| tap.trace_no_member(&publish, key));
                 }
                 self.durable.propose_acked_message(&message, &outgoing.stored_for);
                 self.router.put_route(route);

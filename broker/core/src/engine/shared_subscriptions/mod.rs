@@ -24,8 +24,8 @@ use super::publish::{Publisher, Scope};
 use super::{Destination, DropReason, SharedSubscriptionStrategy as Strategy};
 use crate::budget::Load;
 use crate::engine::split_borrows::{Deliveries, Registry, Sharing};
-use crate::engine::trace::TracedDrop;
 use crate::forward_batch_format::{HOPS_MAX, Shared};
+use crate::loss_reason::LossReason;
 use crate::router::{GroupIndex, MemberPlace, Presence, Route, SharedRoute, Target, scale};
 use crate::session::share_tag;
 use crate::state::{DurableGroup, Pick, SessionLimits};
@@ -90,10 +90,12 @@ impl Sharing<'_> {
         (shared, source): (Shared<'_>, Option<Destination>),
         route: &Route,
     ) {
-        let (publish, no_member) = (outgoing.publish, TracedDrop::NoMember(shared.filter));
+        let publish = outgoing.publish;
         if outgoing.expires_at <= now {
             self.counters.dropped.count(DropReason::Expired);
-            return self.outputs().tap(|tap| tap.trace_drop(None, publish, TracedDrop::EXPIRED));
+            return self
+                .outputs()
+                .tap(|tap| tap.trace_loss(None, publish, LossReason::Expired, ""));
         }
         let (key, offers) = share_tag::split(shared.filter);
         let group = route.groups.iter().find(|group| *group.key == *key);
@@ -105,7 +107,7 @@ impl Sharing<'_> {
                 return;
             }
             self.counters.dropped.count(DropReason::NoSharedMember);
-            return self.outputs().tap(|tap| tap.trace_drop(None, publish, no_member));
+            return self.outputs().tap(|tap| tap.trace_no_member(publish, shared.filter));
         };
         let candidates = Candidates::new(group, route, outgoing.publish.qos, route.hash);
         if let Some(source) = source.filter(|_| shared.hops == 0) {
@@ -113,7 +115,7 @@ impl Sharing<'_> {
         }
         let choice = self.choose_local_member(candidates, shared.position, shared.hops);
         if choice.is_none() {
-            self.outputs().tap(|tap| tap.trace_drop(None, publish, no_member));
+            self.outputs().tap(|tap| tap.trace_no_member(publish, shared.filter));
         }
         match choice {
             Some(choice) => self.deliver_to_member(now, outgoing, group, choice, shared.hops + 1),
@@ -194,8 +196,8 @@ impl Sharing<'_> {
                 Some(choice) => self.deliver_to_member(now, outgoing, group, choice, 0),
                 None => {
                     self.counters.dropped.receive_denied += u64::from(group.denied > 0);
-                    let (publish, lost) = (outgoing.publish, TracedDrop::NoMember(&group.key));
-                    self.outputs().tap(|tap| tap.trace_drop(None, publish, lost));
+
+                    self.outputs().tap(|tap| tap.trace_no_member(outgoing.publish, &group.key));
                 }
             }
         }

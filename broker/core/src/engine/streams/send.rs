@@ -13,10 +13,11 @@ use crate::codec::packet::Publish;
 use crate::connection::{Connection, ConnectionSlot};
 use crate::engine::config::to_usize;
 use crate::engine::durable::{CommitLevel, Completion};
+use crate::engine::losses::Lost;
 use crate::engine::outgoing::{HookStage, Outgoing, Sent};
 use crate::engine::publish_frame_cache::mount_bytes;
-use crate::engine::split_borrows::{Outputs, Proposals, Streams};
-use crate::engine::trace::TracedDrop;
+use crate::engine::split_borrows::{Deliveries, Proposals, Streams};
+use crate::loss_reason::LossReason;
 use crate::router::Message;
 use crate::session::{Delivery, ReaderTag, SessionSlot, Since};
 use crate::state::streams::{ID_PROPERTY as ID, Item, ReaderProperties, TRY_PROPERTY as TRY};
@@ -114,14 +115,18 @@ impl Streams<'_> {
                 let query = || deliveries.provider_allows(turn.now, turn.connection, publish.topic);
                 is_settled.then_some(true).or_else(query)
             } else {
-                self.counters.dropped.receive_denied += 1;
                 Some(false)
             };
         let Some(is_allowed) = is_allowed else { return SendResult::Waits(WaitFor::Capacity) };
         if !is_allowed {
-            self.outputs().tap(|tap| tap.trace_drop(slot, &publish, TracedDrop::Denied));
+            let lost = Lost::Outbound(&publish, None);
+            self.deliveries().record_loss(turn.now, slot, LossReason::ReceiveDenied, lost, "");
             return SendResult::Refused;
         }
+        self.durable
+            .devices
+            .activity
+            .record_read(slot, [reader.tag.text(), &reader.selection.filter]);
         (publish.qos, publish.retain) = (qos, publish.retain && reader.options.retain_as_published);
         let properties = ReaderProperties { id: item.id, missed: reader.position.missed, failures };
         let has_properties =
@@ -202,7 +207,7 @@ impl Streams<'_> {
         });
         let packet_id = packet_id.flatten();
         let header = PublishHeader { dup: false, qos, retain, packet_id };
-        let sent = self.outputs().send_publish(turn.now, turn.connection, &mut out, header, ids);
+        let sent = self.deliveries().send_publish(turn.now, turn.connection, &mut out, header, ids);
         if let Some(packet_id) = packet_id {
             if sent == Sent::TooLarge {
                 self.deliveries().remove_oversized(slot, packet_id);
@@ -288,7 +293,7 @@ impl Proposals<'_> {
     }
 }
 
-impl Outputs<'_> {
+impl Deliveries<'_> {
     /// Sends a stream message under the topic that its reader requested; `None` for other messages.
     /// ACLs and hooks have already checked the real topic.
     #[inline(never)]

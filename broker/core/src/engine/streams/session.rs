@@ -187,7 +187,7 @@ impl Streams<'_> {
                 self.leave_group(now, key);
                 return None;
             }
-            self.deliveries().log_denial(key.slot, action, &state.selection.filter);
+            self.deliveries().record_denial(now, key.slot, action, &state.selection.filter);
             let why = format!(
                 "{} is paused until the client is authorised to read it again",
                 state.tag.text()

@@ -125,7 +125,8 @@ impl Streams<'_> {
         } else if is_shared(inner.filter) {
             return Err(invalid_filter("put the group first, as in $share/GROUP/$stream/NAME/#"));
         }
-        let checked = self.deliveries().check_subscription(slot, inner, packet.subscription_id);
+        let checked =
+            self.deliveries().check_subscription(now, slot, inner, packet.subscription_id);
         let Subscription { filter, mut options, id } = checked.map_err(|code| {
             (
                 code,
@@ -143,7 +144,7 @@ impl Streams<'_> {
                 || !it.allows_stream_filter(&filter, address.group, options.qos)
         }) {
             self.counters.subscriptions_denied += 1;
-            self.deliveries().log_denial(slot, Action::Subscribe, text);
+            self.deliveries().record_denial(now, slot, Action::Subscribe, text);
             return Err((ReasonCode::NotAuthorized, "an ACL denies this stream or group".into()));
         }
         let found = self.find_stream(slot, &address, text);
@@ -178,7 +179,7 @@ impl Streams<'_> {
                 .is_some_and(|permissions| permissions.allows(Action::Replay, &selection.filter))
         {
             self.counters.subscriptions_denied += 1;
-            self.deliveries().log_denial(slot, Action::Replay, &selection.filter);
+            self.deliveries().record_denial(now, slot, Action::Replay, &selection.filter);
             return Err((ReasonCode::NotAuthorized, NO_REPLAY.into()));
         }
         let prefix = if address.wrap { format!("{}/", address.prefix) } else { String::new() };

@@ -15,11 +15,12 @@ use crate::state::{DeviceOperation, Operation};
 use crate::types::{ConnectionId, NodeId};
 
 /// Longer than a batch waits, and than the interval between checks.
-const SETTLED: u64 = 2_500;
+pub(super) const SETTLED: u64 = 2_500;
 const HOUR: u64 = 3_600_000;
 
-fn config(entries_max: u64) -> EngineConfig {
-    let devices = Devices { enabled: Some(true), entries_max, age_max_seconds: 86_400 };
+pub(super) fn config(entries_max: u64) -> EngineConfig {
+    let devices =
+        Devices { enabled: Some(true), entries_max, age_max_seconds: 86_400, ..Devices::default() };
     EngineConfig { devices, ..EngineConfig::default() }
 }
 
@@ -28,14 +29,15 @@ fn registry() -> Rig {
 }
 
 impl Rig {
-    fn device(&mut self, client_id: &str) -> Device {
+    pub(super) fn device(&mut self, client_id: &str) -> Device {
         self.wait(SETTLED);
         self.store().device(client_id).unwrap()
     }
 
     fn found(&mut self, query: &DeviceQuery) -> Vec<String> {
         self.wait(SETTLED);
-        let found = self.store().find_devices(self.now, (query, &Default::default()), None, 100).0;
+        let found =
+            self.store().find_devices(self.now, (query, &Default::default()), None, (100, false)).0;
         found.into_iter().map(|it| it.client_id).collect()
     }
 
@@ -45,7 +47,7 @@ impl Rig {
         self.lose(id);
     }
 
-    fn lose_node(&mut self, node: u64) {
+    pub(super) fn lose_node(&mut self, node: u64) {
         self.commit(&Operation::NodeGone { node: NodeId(node), start: 1 });
         self.expire();
     }
@@ -251,6 +253,47 @@ fn erasure_removes_a_users_topics_from_the_refusals_of_others() {
         rig.apply_sessions(operation);
     }
     assert_eq!(rig.device("pump").refusal, None);
+}
+
+#[test]
+fn assigned_client_ids_and_the_plugin_are_not_devices_but_each_users_last_one_is_kept() {
+    let mut rig = registry();
+    let watcher = rig.client("watcher");
+    rig.subscribe(watcher, "$events/presence/+", AtMostOnce);
+    rig.engine.set_policy(rig.now, Arc::new(policy(&["cron"], &[])));
+    for client_id in ["", "", "pump-kubectl-mqtt-0a1b2c3d", "pump"] {
+        let id = rig.connect(Connect { user_name: Some("cron"), ..connect(client_id) });
+        rig.wait(SETTLED);
+        rig.lose(id);
+    }
+    assert_eq!(rig.presence(watcher), ["pump true", "pump false"]);
+    let mut query = DeviceQuery::default();
+    assert_eq!(rig.found(&query), ["pump", "watcher"]);
+    query.username = Some("cron".into());
+    assert_eq!(rig.found(&query), ["(assigned to cron)", "pump"]);
+    assert_eq!(rig.store().devices().count(), 3);
+}
+
+#[test]
+fn the_last_message_is_remembered_beside_the_last_packet() {
+    let mut rig = registry();
+    let (pump, published) = (rig.client("pump"), rig.now.0);
+    rig.send(pump, &Packet::Publish(Publish { retain: true, ..publish("t", AtMostOnce, 0, "1") }));
+    rig.wait(HOUR);
+    rig.send(pump, &Packet::PingReq);
+    rig.lose(pump);
+    rig.visit("pump");
+    rig.wait(SETTLED);
+    rig.reload_state();
+    let device = rig.device("pump");
+    assert_eq!(
+        (device.last_published_ms, device.last_seen_ms),
+        (Some(published), published + HOUR)
+    );
+    assert_eq!(device.refusal, None, "a stored message is not a refusal");
+    let mut query = DeviceQuery::default();
+    query.not_published_for_seconds = 3_000;
+    assert_eq!(rig.found(&query), ["pump"]);
 }
 
 proptest! {

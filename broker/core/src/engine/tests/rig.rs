@@ -197,7 +197,9 @@ impl Rig {
 
     /// Whether the only pending effects are log lines.
     pub(super) fn asks_nothing(&self) -> bool {
-        self.effects.iter().all(|effect| matches!(effect, Effect::Refused { .. }))
+        self.effects
+            .iter()
+            .all(|effect| matches!(effect, Effect::Refused { .. } | Effect::Loss { .. }))
     }
 
     /// Handles effects until none remain.
@@ -354,16 +356,8 @@ pub(super) fn policy(clients: &[&str], acls: &[(AclType, &str, bool)]) -> Policy
     };
     let anonymous_group = Some("anyone".to_owned());
     let mut role = Role::new("role");
-    role.acls = acls
-        .iter()
-        .map(|&(acl_type, topic, allow)| Acl {
-            acl_type,
-            topic: topic.into(),
-            priority: 0,
-            allow,
-            conditions: None,
-        })
-        .collect();
+    role.acls =
+        acls.iter().map(|&(acl_type, topic, allow)| Acl::new(acl_type, topic, allow)).collect();
     let mut records = vec![
         Record::Settings(Settings { default_access, anonymous_group, ..Settings::default() }),
         Record::Group(Group { name: "anyone".into(), ..Group::default() }),

@@ -155,6 +155,7 @@ impl World {
             Effect::Withdraw { .. }
             | Effect::AuthorizeTopics { .. }
             | Effect::Dropping { .. }
+            | Effect::Loss { .. }
             | Effect::ReaderTrouble { .. }
             | Effect::Refused { .. }
             | Effect::Denied { .. }

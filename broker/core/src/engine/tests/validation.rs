@@ -23,7 +23,7 @@ const NOTHING: [&str; 0] = [];
 
 /// Validates topics under `t/`, and requires two messages per connection.
 #[derive(Debug)]
-struct ByPayload;
+pub(super) struct ByPayload;
 
 fn failure(reason: &str, outcome: SchemaOutcome) -> Failure {
     Failure { schema: "s".into(), reason: reason.into(), outcome }

@@ -12,34 +12,11 @@ use crate::codec::packet::Publish;
 use crate::codec::{PacketType, PublishHeader, ReasonCode};
 use crate::connection::ConnectionSlot;
 use crate::engine::outgoing::Outgoing;
-use crate::message_store::StoredMessage;
-use crate::router::{Message, Route};
+use crate::loss_reason::LossReason;
+use crate::router::Route;
 use crate::session::SessionSlot;
-use crate::state::{DropCause, Undelivered};
+use crate::state::Undelivered;
 use crate::types::{Millis, PacketId, QoS};
-
-/// Why a receiver does not get a message.
-#[derive(Debug, Clone, Copy)]
-pub(in crate::engine) enum TracedDrop<'a> {
-    /// A cause that rule events also report.
-    Undelivered(DropCause),
-    /// The receiver is not authorised.
-    Denied,
-    /// The message has QoS 0, and the client is not connected.
-    Offline,
-    /// The packet exceeds the client's Maximum Packet Size.
-    TooLarge,
-    /// The topic is outside the listener's mount point.
-    Unmounted,
-    /// This group has no eligible member.
-    NoMember(&'a str),
-    /// An extension withheld it from this receiver, for this reason.
-    Withheld(&'a str),
-}
-
-impl TracedDrop<'_> {
-    pub(in crate::engine) const EXPIRED: Self = Self::Undelivered(DropCause::Expired);
-}
 
 /// The origin of a message without a PUBLISH packet: its kind, client ID and username.
 #[derive(Debug, Clone, Copy)]
@@ -234,92 +211,67 @@ impl<'a> Probe<'a> {
         self.trace_message(who, Out, &Publish { packet_id: None, ..*publish }, hook_result);
     }
 
-    /// Traces a dropped delivery to a session or, with `None`, to a group.
-    pub(in crate::engine) fn trace_drop(
+    /// Traces a message that a session or, with `None`, a group does not get.
+    pub(in crate::engine) fn trace_loss(
         &mut self,
         slot: impl Into<Option<SessionSlot>>,
         publish: &Publish<'_>,
-        lost: TracedDrop<'_>,
+        reason: LossReason,
+        detail: &str,
     ) {
         let who = slot.into().map_or_else(TracedClient::default, |slot| self.client(slot));
-        self.trace_client_drop(who, publish, lost);
+        self.trace_client_loss(who, publish, reason, detail);
     }
 
-    /// As [`Self::trace_drop`], for the client of a connection.
-    pub(in crate::engine) fn trace_unsent(
+    /// Traces a message that a session does not get, and that does not count as lost.
+    pub(in crate::engine) fn trace_skipped(
         &mut self,
-        slot: ConnectionSlot,
+        slot: SessionSlot,
         publish: &Publish<'_>,
-        lost: TracedDrop<'_>,
+        why: &str,
     ) {
-        self.trace_client_drop(self.receiver(slot), publish, lost);
+        self.trace_outbound(self.client(slot), publish, || TraceOutcome::new(Dropped, why));
     }
 
-    /// As [`Self::trace_drop`], for a message that a session has kept.
-    pub(in crate::engine) fn trace_queued_drop(
-        &mut self,
-        slot: SessionSlot,
-        message: &Message,
-        lost: TracedDrop<'_>,
-    ) {
-        if let Some(publish) = &message.as_publish() {
-            self.trace_drop(slot, publish, lost);
-        }
-    }
-
-    /// Traces a message that expired in a durable session.
-    pub(in crate::engine) fn trace_stored_expiry(
-        &mut self,
-        slot: SessionSlot,
-        message: &StoredMessage,
-    ) {
-        self.trace_stored(self.client(slot), message, DropCause::Expired);
+    /// Traces a message for a group without an eligible member.
+    pub(in crate::engine) fn trace_no_member(&mut self, publish: &Publish<'_>, group: &str) {
+        self.trace_outbound(TracedClient::default(), publish, || {
+            TraceOutcome::new(Dropped, &*format!("{group} has no member that can receive it"))
+        });
     }
 
     /// Traces deliveries dropped by the replicated state.
     pub(in crate::engine) fn trace_state_drops(&mut self, drops: &[Undelivered]) {
         for Undelivered { client_id, username, message, cause, .. } in drops {
             let who = Source("", client_id.as_str(), username.as_deref()).traced_client();
-            self.trace_stored(who, message, *cause);
+            // The message may be on disk, so it is read only if a trace could match.
+            let is_traced = self.taps.client_traces(client_id.as_str()) != 0;
+            if (is_traced || self.taps.has_topic_traces())
+                && let Ok(message) = message.load()
+                && let Some(publish) = message.as_publish()
+            {
+                self.trace_client_loss(who, &publish, *cause, "");
+            }
         }
     }
 
-    /// The message may be on disk, so it is read only if a trace could match.
-    fn trace_stored(&mut self, who: TracedClient<'_>, message: &StoredMessage, loss: DropCause) {
-        let is_traced = who.client_id.is_some_and(|id| self.taps.client_traces(id) != 0);
-        if (is_traced || self.taps.has_topic_traces())
-            && let Ok(message) = message.load()
-            && let Some(publish) = message.as_publish()
-        {
-            self.trace_client_drop(who, &publish, TracedDrop::Undelivered(loss));
-        }
-    }
-
-    fn trace_client_drop(
+    fn trace_client_loss(
         &mut self,
         who: TracedClient<'_>,
         publish: &Publish<'_>,
-        lost: TracedDrop<'_>,
+        reason: LossReason,
+        detail: &str,
     ) {
         self.trace_outbound(who, publish, || {
-            let why: &str = match lost {
-                TracedDrop::Denied => {
-                    return who.acl_outcome(Refused, Action::Receive, publish.topic);
+            let why = match reason {
+                _ if !detail.is_empty() => detail,
+                LossReason::QueueFull => "the session's queue is full",
+                LossReason::SlowConsumer => "the client reads too slowly, and QoS 0 is not queued",
+                LossReason::Expired => "the message or its session has expired",
+                LossReason::DeliveryTooLarge => {
+                    "it is larger than the client's Maximum Packet Size"
                 }
-                TracedDrop::NoMember(group) => {
-                    &format!("{group} has no member that can receive it")
-                }
-                TracedDrop::Undelivered(DropCause::QueueFull) => "the session's queue is full",
-                TracedDrop::Undelivered(DropCause::SlowConsumer) => {
-                    "the client reads too slowly, and QoS 0 is not queued"
-                }
-                TracedDrop::Undelivered(DropCause::Expired) => {
-                    "the message or its session has expired"
-                }
-                TracedDrop::Withheld(why) => why,
-                TracedDrop::Offline => "the client is not connected, and QoS 0 is not queued",
-                TracedDrop::TooLarge => "it is larger than the client's Maximum Packet Size",
-                TracedDrop::Unmounted => "the topic is outside the listener's mount point",
+                _ => return who.acl_outcome(Refused, Action::Receive, publish.topic),
             };
             TraceOutcome::new(Dropped, why)
         });

@@ -8,7 +8,7 @@ use broker_admin_api::{TraceDirection, TraceEvent, TracePacket, TraceVerdict};
 use broker_policy::realm::login_name;
 use broker_policy::{Action, Authorizer, Because};
 
-pub(super) use messages::{Source, TracedDrop};
+pub(super) use messages::Source;
 
 use super::split_borrows::Outputs;
 use super::{Engine, EngineConfig};

@@ -3,6 +3,7 @@
 use broker_admin_api::{ClientEventKind, TraceVerdict};
 use broker_policy::realm::login_name;
 
+use super::loss_of;
 use super::publisher_state;
 use crate::codec::ReasonCode;
 use crate::codec::packet::{Disconnect, Packet, Publish};
@@ -11,6 +12,7 @@ use crate::engine::Engine;
 use crate::engine::close::WillAction;
 use crate::engine::delayed::may_delay;
 use crate::engine::events::disconnect_reason;
+use crate::engine::losses::Lost;
 use crate::engine::publish::{AdmitResult as Admitted, Outcome};
 use crate::engine::receive::{Handled, Interrupt};
 use crate::engine::split_borrows::Validation;
@@ -41,10 +43,9 @@ impl Engine {
         let outcome =
             self.route_publish(now, session, &validated, route, validated.topic == publish.topic);
         self.publish_copies(now, session, &decision);
-        if outcome.reason_code != ReasonCode::Success {
-            // Rules must not see what a hook has removed.
-            self.feeds().emit_dropped(now, session, &validated, outcome.reason_code);
-        }
+        self.durable.devices.activity.record_accepted(now, session, publish.topic, false);
+        // Rules must not see what a hook has removed.
+        self.deliveries().record_publish(now, session, &validated, outcome.verdict());
         Some(outcome)
     }
 
@@ -77,16 +78,19 @@ impl Engine {
         {
             code = ReasonCode::NotAuthorized;
         }
-        let verdict = self.counters.count_refusal(decision);
+        let (loss, verdict) = loss_of(decision);
         self.outputs().tap(|tap| tap.trace_unrouted(session, publish, verdict, reason.redacted()));
-        let (kind, rule) = (broker_admin_api::RefusalKind::Validation, |_: &_| reason.to_string());
-        self.devices().report_refusal(session, kind, Some(publish.topic), rule);
+        let shown = decision.for_events(now, publish);
+        let lost = if code.is_error() {
+            Lost::Inbound(&shown, code)
+        } else {
+            Lost::Other(Some(publish.topic))
+        };
+        self.deliveries().record_loss(now, session, loss, lost, &reason.to_string());
         if let Some(connection) = self.connections.get_mut(id) {
             connection.counts.rejected = connection.counts.rejected.saturating_add(1);
         }
-        if code.is_error() {
-            self.feeds().emit_dropped(now, session, &decision.for_events(now, publish), code);
-        }
+
         self.connections.record_refusal(slot_of(id), code);
         // In MQTT 3, only a disconnect makes the client resend.
         let needs_resend = decision.action == MessageAction::Retry

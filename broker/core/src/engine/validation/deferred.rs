@@ -174,8 +174,14 @@ impl Engine {
             MessageAction::Retry
                 if !is_best_effort && self.durable.store_deferred(now, publish, author) => {}
             MessageAction::Refuse | MessageAction::Disconnect | MessageAction::Retry => {
-                let (action, why) =
-                    (self.counters.count_refusal(&decision), || decision.reason().to_string());
+                let ((loss, action), why) =
+                    (super::loss_of(&decision), || decision.reason().to_string());
+                self.deliveries().record_deferred_loss(
+                    (author.client_id, author.username),
+                    loss,
+                    publish.topic,
+                    &why(),
+                );
                 self.outputs().tap(|tap| tap.trace_validated(source, publish, action, why));
             }
         }

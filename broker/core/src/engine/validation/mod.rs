@@ -12,11 +12,12 @@ pub(super) use budget::PASS_STEPS_MAX;
 
 use super::durable::DiskSpace;
 use super::split_borrows::Validation;
-use super::{Counters, DropReason, Engine, EngineConfig};
+use super::{Engine, EngineConfig};
 use crate::codec::packet::Publish;
 use crate::connection::{ConnectionSlot, slot_of};
 use crate::feed::Stamp;
 use crate::hooks::Hooks;
+use crate::loss_reason::LossReason;
 use crate::router::{Author, Message, RouteChecks};
 use crate::types::{ConnectionId, Millis};
 use crate::validation::{Decision, Memory, MessageValidator, Purpose, ValidationInput};
@@ -88,15 +89,12 @@ impl EngineConfig {
     }
 }
 
-impl Counters {
-    /// Counts a rejected message and returns its trace verdict. A discard is not an error.
-    fn count_refusal(&mut self, decision: &Decision) -> TraceVerdict {
-        match &decision.hook_reason {
-            None => self.dropped.count(DropReason::SchemaRefused),
-            Some(it) if it.code.is_error() => self.dropped.count(DropReason::ExtensionRefused),
-            Some(_) => return TraceVerdict::None,
-        }
-        TraceVerdict::Refused
+/// The reason and the trace verdict for a rejected message. A discard is not an error.
+fn loss_of(decision: &Decision) -> (LossReason, TraceVerdict) {
+    match &decision.hook_reason {
+        None => (LossReason::SchemaRejected, TraceVerdict::Refused),
+        Some(it) if it.code.is_error() => (LossReason::ExtensionRejected, TraceVerdict::Refused),
+        Some(_) => (LossReason::ExtensionDiscarded, TraceVerdict::None),
     }
 }
 

@@ -6,7 +6,8 @@ use broker_admin_api::RefusalKind;
 use broker_config::Devices;
 use serde::{Deserialize, Serialize};
 
-use super::ConnectionInfo;
+use super::{AlertDelays, ConnectionInfo};
+use crate::loss_reason::LossReason;
 use crate::types::Millis;
 
 /// The memory of an entry besides its encoding: reference counts and both indexes.
@@ -30,6 +31,40 @@ pub(super) struct Entry<'a> {
     pub(super) disconnect: Option<(Millis, &'a str)>,
     #[serde(borrow)]
     pub(super) refusal: Option<Refusal<'a>>,
+    /// Encoded after the other fields, unless it has its default value.
+    #[serde(skip)]
+    pub(super) activity: Activity,
+}
+
+/// The fields of feature level 10. Persisted.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Activity {
+    pub(super) published_at: Option<Millis>,
+    /// See [`Entry::silent_from`].
+    pub(super) silent_from: Option<Millis>,
+    /// When this connection took over one whose worker has not reported its last message yet.
+    pub(super) unreported_until: Option<Millis>,
+    /// The reason for the refusal, and whether the device has recovered from it.
+    pub(super) reason: Option<LossReason>,
+    pub(super) has_recovered: bool,
+    pub(super) delays: AlertDelays,
+    /// Whether each [`Alert`] is firing.
+    pub(super) firing: [bool; 2],
+}
+
+/// The alerts about a device.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Alert {
+    Offline,
+    Silent,
+}
+
+impl Alert {
+    pub(super) const ALL: [Self; 2] = [Self::Offline, Self::Silent];
+
+    pub(super) const fn name(self) -> &'static str {
+        ["offline", "silent"][self as usize]
+    }
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -49,14 +84,47 @@ impl Entry<'_> {
         }
     }
 
+    /// The time since which it has certainly not published: its last message, its first connection
+    /// or the failure of its broker.
+    pub(super) fn silent_from(&self) -> Millis {
+        let known = self.activity.silent_from.unwrap_or(self.connection.connected_at);
+        known.max(self.activity.unreported_until.unwrap_or_default())
+    }
+
+    /// The time from which an alert's condition holds, unless the device acts.
+    pub(super) fn due_at(&self, alert: Alert) -> Option<Millis> {
+        let (from, seconds) = match alert {
+            Alert::Offline if self.owner.is_some() => return None,
+            Alert::Offline => (self.since(), self.activity.delays.offline),
+            Alert::Silent => (self.silent_from(), self.activity.delays.silent),
+        };
+        (seconds > 0 && !self.connection.has_assigned_id()).then(|| from.plus_seconds(seconds))
+    }
+
+    /// When the next alert fires. The worker of an online device reports its silence instead.
+    pub(super) fn next_alert_at(&self) -> Option<Millis> {
+        let pending = Alert::ALL.into_iter().filter(|it| !self.activity.firing[*it as usize]);
+        pending.filter(|_| self.owner.is_none()).filter_map(|it| self.due_at(it)).min()
+    }
+
+    pub(super) fn refusal_reason(&self) -> Option<LossReason> {
+        self.refusal.map(|it| self.activity.reason.unwrap_or_else(|| LossReason::of_kind(it.kind)))
+    }
+
+    /// Part of the state machine, so changing the result requires a feature level.
     pub(super) fn has_current_refusal(&self) -> bool {
-        self.refusal.is_some_and(|it| {
-            it.kind.is_current(it.at.0, self.connection.connected_at.0, self.last_seen.0)
-        })
+        !self.activity.has_recovered
+            && self.refusal.is_some_and(|it| {
+                it.kind.is_current(it.at.0, self.connection.connected_at.0, self.last_seen.0)
+            })
     }
 
     pub(super) fn pack(&self) -> Packed {
-        Packed(postcard::to_extend(self, Vec::with_capacity(128)).unwrap_or_default().into())
+        let mut bytes = postcard::to_extend(self, Vec::with_capacity(128)).unwrap_or_default();
+        if self.activity != Activity::default() {
+            bytes = postcard::to_extend(&self.activity, bytes).unwrap_or_default();
+        }
+        Packed(bytes.into())
     }
 }
 
@@ -70,7 +138,11 @@ impl Packed {
     }
 
     pub(super) fn entry(&self) -> Option<Entry<'_>> {
-        postcard::from_bytes(&self.0).ok()
+        let (mut entry, rest): (Entry<'_>, _) = postcard::take_from_bytes(&self.0).ok()?;
+        if !rest.is_empty() {
+            entry.activity = postcard::from_bytes(rest).ok()?;
+        }
+        Some(entry)
     }
 
     /// How many entries it counts as.

@@ -1,4 +1,4 @@
-//! The device registry: presence, last seen and the last refusal of each client ID (ADR 29). Pure.
+//! The device registry: presence, activity, alerts and the last refusal of each client ID (ADR 29). Pure.
 //!
 //! Workers report their connections (`engine/devices`). Only log entries publish presence, so every
 //! observer sees connects and disconnects alternate, also when a broker fails.
@@ -15,11 +15,12 @@ use std::sync::{Mutex, MutexGuard};
 
 use broker_admin_api::RefusalKind;
 
+pub use operation::{AlertDelays, DeviceLimits, DeviceOperation, DeviceReport};
 pub(crate) use operation::{ConnectOptions, ConnectionInfo, DeviceChange};
-pub use operation::{DeviceLimits, DeviceOperation, DeviceReport};
 pub(crate) use presence::{
     CONNECTED_TOPIC, DISCONNECTED_TOPIC, PRESENCE_PREFIX, Presence, is_presence_filter,
 };
+pub use query::{LiveActivity, update_device};
 pub(super) use table::DeviceTable;
 
 use super::{ReplicatedState, lock};
@@ -47,6 +48,9 @@ pub(crate) struct Registered {
     pub(crate) is_live: bool,
     pub(crate) last_seen: Millis,
     pub(crate) refusal: Option<(RefusalKind, Millis)>,
+    pub(crate) silent_from: Millis,
+    /// Whether the alert for silence is firing.
+    pub(crate) is_silent: bool,
 }
 
 impl DeviceStore {
@@ -69,6 +73,8 @@ impl DeviceStore {
             is_live: table.is_live(&entry),
             last_seen: entry.last_seen,
             refusal: entry.refusal.map(|it| (it.kind, it.at)),
+            silent_from: entry.silent_from(),
+            is_silent: entry.activity.firing[entry::Alert::Silent as usize],
         })
     }
 

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use broker_admin_api::RefusalKind;
 use serde::{Deserialize, Serialize};
 
+use crate::loss_reason::LossReason;
 use crate::types::{Claim, ClientId, Millis};
 
 /// A change to the device registry.
@@ -25,6 +26,24 @@ pub enum DeviceOperation {
     Forget(Vec<ClientId>),
     /// Erases the refusals of these entries, which name an erased user's topics.
     ForgetRefusals(Vec<ClientId>),
+    /// As [`Self::Report`], from a broker that has alerts. Requires feature level 10.
+    ReportWithAlerts {
+        /// The worker.
+        worker: u8,
+        /// Its broker's limits.
+        limits: DeviceLimits,
+        /// The delays for the devices in these reports.
+        delays: AlertDelays,
+        /// The reports, in order.
+        reports: Vec<DeviceReport>,
+    },
+}
+
+/// After how many seconds a device counts as offline or silent; 0 for never.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AlertDelays {
+    pub(crate) offline: u32,
+    pub(crate) silent: u32,
 }
 
 /// The limits of `[devices]`.
@@ -67,6 +86,12 @@ pub(crate) enum DeviceChange {
         topic: Option<String>,
         rule: String,
     },
+    /// As [`Self::Refused`]. This and the following variants require feature level 10.
+    Lost { at: Option<Millis>, reason: LossReason, topic: Option<String>, rule: String },
+    /// A refusal for this reason, until this time, no longer applies.
+    Recovered { reason: LossReason, until: Millis },
+    /// When the connection of this time last published, if it has.
+    Published { connected_at: Millis, at: Option<Millis> },
 }
 
 /// An accepted connection.
@@ -75,7 +100,7 @@ pub(crate) struct ConnectionInfo {
     pub(crate) claim: Claim,
     pub(crate) connected_at: Millis,
     pub(crate) address: Option<SocketAddr>,
-    /// The protocol level, possibly with [`Self::ROTATED`].
+    /// The protocol level, possibly with [`Self::ROTATED`] and [`Self::ASSIGNED`].
     pub(crate) protocol_level: u8,
     pub(crate) keep_alive_seconds: u16,
     pub(crate) is_bridge: bool,
@@ -95,8 +120,15 @@ impl ConnectionInfo {
     /// Marks a login with the new password during a rotation, which requires feature level 10.
     pub(crate) const ROTATED: u8 = 0x80;
 
+    /// Marks a client ID that the broker has assigned, which also requires feature level 10.
+    pub(crate) const ASSIGNED: u8 = 0x40;
+
     pub(crate) const fn level(&self) -> u8 {
-        self.protocol_level & !Self::ROTATED
+        self.protocol_level & !(Self::ROTATED | Self::ASSIGNED)
+    }
+
+    pub(crate) const fn has_assigned_id(&self) -> bool {
+        self.protocol_level & Self::ASSIGNED != 0
     }
 
     /// Orders the connections of one client ID.

@@ -10,10 +10,11 @@ use percent_encoding::percent_decode_str;
 use serde_json::json;
 
 use super::ConnectOptions;
-use super::entry::Entry;
+use super::entry::{Alert, Entry};
 use crate::feed::Stamp;
 use crate::retained::{RetainedMessage, RetainedSearch, RetainedSource};
 use crate::router::Message;
+use crate::state::apply_cost::CHANGE;
 use crate::state::events::json_message;
 use crate::state::{Applier, DurableRoute, LiveMessage, MessageForm, ReplicatedState};
 use crate::topic::{matches, overlaps};
@@ -25,9 +26,12 @@ pub(crate) const PRESENCE_PREFIX: &str = "$events/presence/";
 pub(crate) const CONNECTED_TOPIC: &str = "$events/client_connected";
 pub(crate) const DISCONNECTED_TOPIC: &str = "$events/client_disconnected";
 
-/// Whether a subscription receives presence.
+/// The topic of alerts for rules.
+const ALERT_TOPIC: &str = "$events/device_alert";
+
+/// Whether a subscription receives presence or alerts.
 pub(crate) fn is_presence_filter(filter: &str) -> bool {
-    filter.starts_with("$events/") && overlaps(filter, "$events/presence/+")
+    filter.starts_with("$events/") && overlaps(filter, "$events/presence/+/#")
 }
 
 fn topic_of(client_id: &str) -> String {
@@ -61,6 +65,7 @@ impl ReplicatedState {
             "reason": entry.disconnect.filter(|_| entry.owner.is_none()).map(|it| it.1),
         });
         json_message(topic, QoS::AtLeastOnce, retain, fields)
+            .filter(|_| !entry.connection.has_assigned_id())
     }
 
     /// Whether a retained message is its device's current presence; `None` for other messages.
@@ -80,18 +85,64 @@ impl Applier<'_> {
         more: Option<&str>,
     ) {
         self.emit_presence_event(entry, options, more);
-        let (topic, mut route) = (topic_of(entry.client_id), DurableRoute::default());
-        self.store.sessions().fill_route(&topic, &mut route);
+        let (store, topic) = (self.store, topic_of(entry.client_id));
+        self.tell_subscribers(&topic, entry.sequence, || {
+            store.presence_message(&topic, entry, false)
+        });
+    }
+
+    /// Tells rules and subscribers that an alert has fired or is resolved.
+    pub(super) fn announce_alert(&mut self, entry: &Entry<'_>, alert: Alert) {
+        let sequence = {
+            let head = &mut self.store.devices.lock().head;
+            head.sequence += 1;
+            head.sequence
+        };
+        let date = |at| self.store.time().date_of(at).0;
+        let fields = json!({
+            "event": "device.alert",
+            "alert": alert.name(),
+            "status": if entry.activity.firing[alert as usize] { "firing" } else { "resolved" },
+            "clientid": entry.client_id,
+            "username": displayed_username(entry.username),
+            "online": entry.owner.is_some(),
+            "since": date(entry.since()),
+            "last_published_at": entry.activity.published_at.map(date),
+            "sequence": sequence,
+            "timestamp": date(self.now),
+        });
+        if self.store.feeds().matches_topic(ALERT_TOPIC)
+            && let Some(event) = json_message(ALERT_TOPIC, QoS::AtMostOnce, false, fields.clone())
+        {
+            let stamp = Stamp::of(self.now, entry.client_id, None);
+            let stamp = Stamp { username: entry.username.map(str::to_owned), ..stamp };
+            self.offer_to_feeds(ALERT_TOPIC, MessageForm::of(&event), stamp);
+        }
+        let topic = topic_of(entry.client_id) + "/alert";
+        self.tell_subscribers(&topic, sequence, || {
+            json_message(&topic, QoS::AtLeastOnce, false, fields)
+        });
+        self.bookkeeping.work.total += CHANGE;
+    }
+
+    fn tell_subscribers(
+        &mut self,
+        topic: &str,
+        sequence: u64,
+        message: impl FnOnce() -> Option<Message>,
+    ) {
+        let mut route = DurableRoute::default();
+        self.store.sessions().fill_route(topic, &mut route);
         // The local flag only decides about messages for this broker's workers.
         let is_wanted = route.shards != 0
             || !route.groups.is_empty()
             || self.store.devices.is_watched.load(Ordering::SeqCst);
-        if is_wanted && let Some(message) = self.store.presence_message(&topic, entry, false) {
+        if is_wanted && let Some(message) = message() {
             // No client ID contains U+0000, so No Local never suppresses this message.
             self.with_will_limits(|it| {
                 _ = it.distribute(ClientId::new("\0presence"), &Arc::new(message))
             });
-            let local_number = Some(!entry.sequence);
+            let local_number = Some(!sequence);
             self.presence
                 .extend(self.applied.live.pop().map(|it| LiveMessage { local_number, ..it }));
         }

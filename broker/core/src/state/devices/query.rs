@@ -2,11 +2,15 @@
 
 use std::net::SocketAddr;
 
-use broker_admin_api::{Device, DeviceQuery, DeviceRefusal, PersonRequest, contains_term};
+use broker_admin_api::{
+    Device, DeviceQuery, DeviceRefusal, PersonRequest, RefusalKind, contains_term,
+};
 use broker_policy::Policy;
+use serde::{Deserialize, Serialize};
 
-use super::entry::{Entry, Packed};
-use super::{ConnectionInfo, DeviceOperation, DeviceTable};
+use super::entry::{Alert, Entry, Packed};
+use super::{ConnectionInfo, DeviceOperation};
+use crate::loss_reason::LossReason;
 use crate::personal_data::has_topic;
 use crate::state::{Operation, ReplicatedState};
 use crate::types::{ClientId, Millis};
@@ -14,38 +18,74 @@ use crate::types::{ClientId, Millis};
 /// Client IDs per erasure operation.
 const ERASURES_MAX: usize = 256;
 
+/// What only the worker of a connected device knows.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LiveActivity {
+    /// When it last sent a packet.
+    pub seen_at: Millis,
+    /// When its last message on this connection was accepted.
+    pub published_at: Option<Millis>,
+}
+
+/// Updates a device with what its worker knows. `date` converts cluster time.
+pub fn update_device(device: &mut Device, live: LiveActivity, date: impl Fn(Millis) -> u64) {
+    device.last_seen_ms = date(live.seen_at);
+    device.last_published_ms = device.last_published_ms.max(live.published_at.map(date));
+    device.is_refusal_current &= !has_outlived_refusal(device);
+}
+
+/// Whether the device has worked since a takeover, or since another login with its ID failed.
+fn has_outlived_refusal(device: &Device) -> bool {
+    device.refusal.as_ref().is_some_and(|it| match it.kind {
+        RefusalKind::Connect => it.at_ms < device.last_seen_ms,
+        kind => !kind.is_current(it.at_ms, device.connected_at_ms, device.last_seen_ms),
+    })
+}
+
 impl ReplicatedState {
     /// The registry's entry for a client ID.
     #[must_use]
     pub fn device(&self, client_id: &str) -> Option<Device> {
         let table = self.devices.lock();
-        Some(self.describe_device(&table, &table.get(client_id)?.entry()?))
+        let packed = table.get(client_id)?.clone();
+        let entry = packed.entry()?;
+        let last_seen = table.last_seen(&entry);
+        drop(table);
+        Some(self.describe_device(&entry, last_seen))
     }
 
-    /// Up to `limit` matches after a client ID, and the number of further matches.
+    /// Up to `limit` matches after a client ID and, with `counts_rest`, the number of further ones.
+    /// The registry lags behind online devices, so their workers may yet rule them out.
     #[must_use]
     pub fn find_devices(
         &self,
         now: Millis,
         (query, policy): (&DeviceQuery, &Policy),
         after: Option<&str>,
-        limit: usize,
+        (limit, counts_rest): (usize, bool),
     ) -> (Vec<Device>, u64) {
         let table = self.devices.lock().clone();
-        let silence = query.not_seen_for_seconds.saturating_mul(1_000);
+        let is_older = |at: Millis, seconds: u64| seconds == 0 || now.since(at) / 1_000 >= seconds;
+        let lists_assigned =
+            query.include_assigned || query.username.is_some() || query.only_previous_password;
         let is_match = |it: &Entry<'_>| {
             query.online.is_none_or(|online| online == it.owner.is_some())
+                && (lists_assigned || !it.connection.has_assigned_id())
                 && query.username.as_ref().is_none_or(|name| it.username == Some(name))
-                && (!query.only_refused || it.has_current_refusal())
+                && (!query.only_refused
+                    || it.has_current_refusal()
+                        && self.describe_device(it, it.last_seen).is_refusal_current)
                 && (!query.only_previous_password || self.has_previous_password(it, policy))
-                && (silence == 0 || now.since(table.last_seen(it)) >= silence)
+                && is_older(it.silent_from(), query.not_published_for_seconds)
+                && (query.not_seen_for_seconds == 0
+                    || is_older(table.last_seen(it), query.not_seen_for_seconds))
                 && (contains_term(it.client_id, &query.search)
                     || it.username.is_some_and(|name| contains_term(name, &query.search)))
         };
         let mut matches = table.iter_after(after).filter_map(Packed::entry).filter(is_match);
-        let page =
-            matches.by_ref().take(limit).map(|it| self.describe_device(&table, &it)).collect();
-        (page, matches.count() as u64)
+        let describe = |it: Entry<'_>| self.describe_device(&it, table.last_seen(&it));
+        let page = matches.by_ref().take(limit).map(describe).collect();
+        (page, if counts_rest { matches.count() as u64 } else { 0 })
     }
 
     /// Whether the user's password is being rotated, and the device has not logged in with the new one.
@@ -80,7 +120,7 @@ impl ReplicatedState {
         own.chain(others).map(encode).collect()
     }
 
-    fn describe_device(&self, table: &DeviceTable, entry: &Entry<'_>) -> Device {
+    fn describe_device(&self, entry: &Entry<'_>, last_seen: Millis) -> Device {
         let (mut device, date) = (Device::default(), |at| self.time().date_of(at).0);
         device.client_id = entry.client_id.to_owned();
         device.username = entry.username.map(str::to_owned);
@@ -91,7 +131,11 @@ impl ReplicatedState {
         device.online = entry.owner.is_some();
         device.since_ms = date(entry.since());
         device.connected_at_ms = date(entry.connection.connected_at);
-        device.last_seen_ms = date(table.last_seen(entry));
+        device.last_seen_ms = date(last_seen);
+        device.last_published_ms = entry.activity.published_at.map(date);
+        device.has_assigned_id = entry.connection.has_assigned_id();
+        let firing = Alert::ALL.into_iter().filter(|it| entry.activity.firing[*it as usize]);
+        device.alerts = firing.map(|it| it.name().to_owned()).collect();
         device.sequence = entry.sequence;
         device.disconnect_reason = entry.disconnect.map(|it| it.1.to_owned());
         device.refusal = entry.refusal.map(|it| DeviceRefusal {
@@ -99,6 +143,20 @@ impl ReplicatedState {
             kind: it.kind,
             topic: it.topic.map(str::to_owned),
             rule: it.rule.to_owned(),
+        });
+        let reason = entry.refusal_reason();
+        device.refusal_reason = reason.map(|it| it.name().to_owned());
+        device.refusal_headline = reason.map(|it| it.headline().to_owned());
+        // A durable queue is full until it has drained, whichever connection drains it.
+        let is_dropping = reason.filter(|it| *it == LossReason::QueueFull).and_then(|_| {
+            Some(self.sessions.shard(entry.client_id).get(entry.client_id)?.is_dropping)
+        });
+        device.is_refusal_current = is_dropping.unwrap_or_else(|| {
+            entry.has_current_refusal()
+                && !has_outlived_refusal(&device)
+                && entry.refusal.is_some_and(|it| {
+                    it.kind != RefusalKind::QueueFull || it.at >= entry.connection.connected_at
+                })
         });
         device
     }

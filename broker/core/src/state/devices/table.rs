@@ -54,6 +54,8 @@ pub(in crate::state) struct DeviceTable {
     pub(super) head: Head,
     by_id: Sorted<Packed>,
     by_rank: Sorted<(u64, Packed)>,
+    /// The offline devices with a pending alert, by its time.
+    by_alert: Sorted<(u64, Packed)>,
     /// The weight of all entries, and of the established ones.
     weight: u64,
     established_weight: u64,
@@ -97,6 +99,9 @@ impl DeviceTable {
         if let Some(replaced) = self.by_id.insert(packed.clone(), |it| it.client_id().cmp(id)) {
             self.unlink(&replaced);
         }
+        if let Some(Millis(at)) = entry.next_alert_at() {
+            self.by_alert.insert((at, packed.clone()), rank_order(at, id));
+        }
         self.by_rank.insert((rank, packed), rank_order(rank, id));
     }
 
@@ -109,6 +114,9 @@ impl DeviceTable {
     fn unlink(&mut self, packed: &Packed) {
         let Some(entry) = packed.entry() else { return };
         self.by_rank.remove(rank_order(rank(&entry), entry.client_id.as_bytes()));
+        if let Some(Millis(at)) = entry.next_alert_at() {
+            self.by_alert.remove(rank_order(at, entry.client_id.as_bytes()));
+        }
         self.weight -= packed.weight();
         self.established_weight -= packed.weight() * u64::from(entry.is_established);
     }
@@ -140,6 +148,11 @@ impl DeviceTable {
         victim.inspect(|it| self.remove(it.client_id())).is_some()
     }
 
+    /// The offline device whose alert is next, and its time.
+    pub(super) fn next_alert(&self) -> Option<(Millis, &Packed)> {
+        self.by_alert.iter().next().map(|(at, packed)| (Millis(*at), packed))
+    }
+
     /// When `Expire` has work.
     pub(in crate::state) fn next_due(&self) -> Option<Millis> {
         if self.next_orphan().is_some() {
@@ -147,7 +160,9 @@ impl DeviceTable {
         }
         let age = u64::from(self.head.limits.age_max_seconds) * 1_000;
         let oldest = OFFLINE.into_iter().filter_map(|class| self.oldest(class));
-        oldest.map(|(last_seen, _)| last_seen.plus(age + age / AGE_SLACK)).min()
+        // The alerts of one second share a log entry.
+        let alert = self.next_alert().map(|(at, _)| Millis(at.0.next_multiple_of(1_000)));
+        oldest.map(|(last_seen, _)| last_seen.plus(age + age / AGE_SLACK)).chain(alert).min()
     }
 
     /// Records that a worker is alive, and returns its owner number.
@@ -220,18 +235,21 @@ impl DeviceTable {
     /// Reads the output of [`Self::write`]; `None` if invalid.
     pub(in crate::state) fn read(reader: &mut RangeReader<'_>) -> Option<Self> {
         let mut table = Self { head: reader.take_part()?, ..Self::default() };
-        let mut ranked = Vec::new();
+        let (mut ranked, mut alerts) = (Vec::new(), Vec::new());
         reader.take_list(|packed: Packed| {
             let entry = packed.entry()?;
             table.weight += packed.weight();
             table.established_weight += packed.weight() * u64::from(entry.is_established);
             ranked.push((rank(&entry), packed.clone()));
+            alerts.extend(entry.next_alert_at().map(|at| (at.0, packed.clone())));
             table.by_id.push(packed);
             Some(())
         })?;
         // A stable sort keeps equal ranks in client ID order.
-        ranked.sort_by_key(|it| it.0);
-        ranked.into_iter().for_each(|it| table.by_rank.push(it));
+        for (mut items, index) in [(ranked, &mut table.by_rank), (alerts, &mut table.by_alert)] {
+            items.sort_by_key(|it| it.0);
+            items.into_iter().for_each(|it| index.push(it));
+        }
         Some(table)
     }
 }

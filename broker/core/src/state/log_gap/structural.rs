@@ -64,7 +64,9 @@ impl Operation<'_> {
             | Self::Reading(Reading::SupplyOrdered(..) | Reading::AcknowledgeLate(..))
             | Self::Reading(Reading::Supply(..) | Reading::Report(_)) => false,
             // The restart takes all devices offline.
-            Self::Devices(DeviceOperation::Report { .. }) => false,
+            Self::Devices(
+                DeviceOperation::Report { .. } | DeviceOperation::ReportWithAlerts { .. },
+            ) => false,
             // The end of the replay releases all Packet Identifiers instead.
             Self::Release { .. } => false,
         }

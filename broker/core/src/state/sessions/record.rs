@@ -12,11 +12,12 @@ use super::queue_entry::{Entry, Progress};
 use super::queue_ledger::QueueLedger;
 use super::team_queues::TeamUses;
 use crate::budget::{Budget, Load, Owner, Owners};
+use crate::loss_reason::LossReason;
 use crate::message_store::StoredMessage;
 use crate::router::Message;
 use crate::session::{SubscriptionState, Subscriptions};
 use crate::state::{
-    DropCause, ENTRY_BYTES, SessionBatchResult, SessionHolder, SessionLimits, subscription_bytes,
+    ENTRY_BYTES, SessionBatchResult, SessionHolder, SessionLimits, subscription_bytes,
 };
 use crate::types::{Claim, ClientId, Millis, PacketId, QoS, SubscriptionId};
 
@@ -292,7 +293,7 @@ impl SessionRecord {
         for seq in gone {
             let message = self.complete_message(seq, ledger).and_then(|entry| entry.message());
             self.dropped_expired = self.dropped_expired.saturating_add(1);
-            applied.record_undelivered(now, self, &message, DropCause::Expired);
+            applied.record_undelivered(now, self, &message, LossReason::Expired);
         }
         self.trim();
         self.fresh_until = self.unsent().map(|(_, entry)| fresh_until(entry)).min().unwrap_or(0);

@@ -41,6 +41,8 @@ impl Applier<'_> {
         let is_whole =
             record.queue.len() as u64 <= slice || !self.store.has_feature(Feature::Sweeps);
         let entries = if is_whole { record.queue.len() } else { slice as usize };
+        let own = record.queue.iter().take(entries).filter(|it| it.share().is_none());
+        self.applied.drops.session_ended += own.filter_map(|it| it.message()).count() as u64;
         self.reassign_shared_messages(&record, entries);
         if is_whole {
             return self.bookkeeping.queues.release_all(&record);

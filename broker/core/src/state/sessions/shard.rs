@@ -12,10 +12,11 @@ use super::subscription_index::IndexEntry;
 use super::table::{Slot, Table};
 use crate::budget::Load;
 use crate::codec::packet::SubscriptionOptions;
+use crate::loss_reason::LossReason;
 use crate::message_store::StoredMessage;
 use crate::session::{ByUser, Since, UserHash};
 use crate::sorted_list::Sorted;
-use crate::state::{DropCause, Ready, SessionBatchResult, SessionKey, SessionLimits};
+use crate::state::{Ready, SessionBatchResult, SessionKey, SessionLimits};
 use crate::topic::LevelIndex;
 use crate::types::{Millis, QoS, SubscriptionId};
 
@@ -286,7 +287,7 @@ pub(super) fn enqueue_entry(
                     incoming.now,
                     record,
                     [incoming.message],
-                    DropCause::QueueFull,
+                    LossReason::QueueFull,
                 );
                 if !std::mem::replace(&mut record.is_dropping, true) {
                     applied.drops.dropping.push(record.client_id.clone());

@@ -372,6 +372,7 @@ impl Driver {
             Effect::Withdraw { .. }
             | Effect::AuthorizeTopics { .. }
             | Effect::Dropping { .. }
+            | Effect::Loss { .. }
             | Effect::ReaderTrouble { .. }
             | Effect::Refused { .. }
             | Effect::Control(_)

@@ -1,0 +1,389 @@
+//! Tests that every loss reaches the metrics, the log and the device registry, and ends with its cause.
+
+use std::sync::Arc;
+
+use broker_policy::{AclType, Quotas};
+
+use super::devices::{SETTLED, config};
+use super::rig::*;
+use super::validation::ByPayload;
+use crate::codec::ReasonCode;
+use crate::codec::packet::*;
+use crate::engine::{
+    Counters, DelayedLimits, Effect, EngineConfig, ListenerMqtt, ListenerRates, RejectedClient,
+};
+use crate::hooks::{EnabledHooks, HookCall, HookEvent, HookResult, Hooks};
+use crate::loss_reason::{LossReason, Recovery};
+use crate::retained::RetainedChange;
+use crate::router::Message;
+use crate::state::streams::{StreamOperation, StreamSpec};
+use crate::state::{DelayLimits, Operation};
+use crate::types::{ConnectionId, Millis, QoS};
+use crate::validation::{HookReason, Memory};
+
+/// Rejects or discards the messages under `hook/` whose payload says so.
+#[derive(Debug)]
+struct Judge;
+
+impl Hooks for Judge {
+    fn interest(&self) -> EnabledHooks {
+        EnabledHooks { deliver: vec!["down/hook".into()], ..EnabledHooks::default() }
+    }
+
+    fn sees(&self, topic: &str) -> bool {
+        topic == "hook"
+    }
+
+    fn ask(&mut self, call: &HookCall<'_>, _: Option<&mut Memory>) -> (Option<HookResult>, u64) {
+        let refuse = |code| HookResult::Refused(Box::new(HookReason::new("no".into(), code)));
+        let result = match call.subject {
+            HookEvent::Deliver(it) | HookEvent::Publish(it) => match it.payload {
+                b"reject" => refuse(ReasonCode::ImplementationSpecificError),
+                b"discard" => refuse(ReasonCode::Success),
+                _ => HookResult::Pass,
+            },
+            _ => HookResult::Pass,
+        };
+        (Some(result), 1)
+    }
+}
+
+/// A device that subscribes to `down/#`, and a backend that subscribes to what the device sends.
+struct Fleet {
+    rig: Rig,
+    is_durable: bool,
+    device: ConnectionId,
+    backend: ConnectionId,
+    packet_id: u16,
+}
+
+impl Fleet {
+    fn new(is_durable: bool) -> Self {
+        let client = Quotas { publishes_per_second: Some(5), ..Quotas::default() };
+        let delayed = DelayedLimits {
+            messages_max: 9,
+            bytes_max: 999,
+            seconds_max: 9,
+            replicated: DelayLimits { messages_max: 9, bytes_max: 999 },
+        };
+        let config = EngineConfig {
+            listeners: [ListenerMqtt { payload_bytes_max: 500, ..ListenerMqtt::default() }].into(),
+            listener_rates: Arc::from([ListenerRates { client, ..ListenerRates::default() }]),
+            delayed,
+            ..config(100)
+        };
+        let mut rig = Rig::durable_with(config.with(|it| {
+            (it.sessions.inflight_max, it.sessions.queued_messages_max) = (1, 1);
+            it.sessions.subscriptions_max = Some(8);
+            (it.mqtt.packet_bytes_max, it.mqtt.output_bytes_max) = (1_000, 100);
+        }));
+        let limits = &mut rig.state.as_mut().unwrap().limits;
+        (limits.in_flight_max, limits.messages_max) = (1, 1);
+        let streams = vec![StreamSpec {
+            name: "s".into(),
+            filters: vec!["log".into()],
+            bytes_max: 1 << 26,
+            ..Default::default()
+        }];
+        rig.commit(&Operation::Stream(StreamOperation::Declare { serial: 1, streams }));
+        rig.engine.set_validator(Some(Box::new(ByPayload)));
+        rig.engine.set_hooks(Some(Box::new(Judge)));
+        let backend = rig.client("backend");
+        ["up", "t/#", "hook", "other"].iter().for_each(|it| rig.subscribe(backend, it, AtMostOnce));
+        let mut fleet = Self { rig, is_durable, device: backend, backend, packet_id: 0 };
+        fleet.deny(AclType::Replay, "nothing", false);
+        fleet.log_in();
+        fleet
+    }
+
+    fn log_in(&mut self) {
+        let mut login = if self.is_durable { returning("pump") } else { connect("pump") };
+        login.properties.packet_bytes_max = Some(200);
+        self.device = self.rig.open();
+        let will = Some(will("last", 0));
+        self.rig
+            .send(self.device, &Packet::Connect(Connect { user_name: Some("ann"), will, ..login }));
+        self.rig.send(self.device, &subscribe(1, "down/#", AtLeastOnce));
+        self.read();
+    }
+
+    fn reconnect(&mut self) {
+        self.rig.lose(self.device);
+        self.rig.wait(SETTLED);
+        self.log_in();
+    }
+
+    fn deny(&mut self, kind: AclType, topic: &str, is_denied: bool) {
+        let rules = [(kind, topic, !is_denied), (AclType::Replay, "#", true)];
+        self.rig.commit_policy(policy(&["ann"], &rules[usize::from(!is_denied)..]));
+    }
+
+    fn up(&mut self, topic: &str, payload: &str) {
+        self.packet_id += 1;
+        let message = publish(topic, AtLeastOnce, self.packet_id, payload);
+        self.rig.send(self.device, &Packet::Publish(message));
+        self.rig.bytes(self.backend);
+    }
+
+    fn down(&mut self, topic: &str, qos: QoS, payload: &str) {
+        self.packet_id += 1;
+        self.rig.send(self.backend, &Packet::Publish(publish(topic, qos, self.packet_id, payload)));
+        self.rig.bytes(self.backend);
+    }
+
+    /// Reads and acknowledges all that the device has been sent.
+    fn read(&mut self) {
+        for _ in 0..4 {
+            for packet in
+                self.rig.received(self.device).iter().filter(|it| it.starts_with("PUBLISH"))
+            {
+                let id = packet.split(' ').find_map(|it| it.strip_prefix('#')?.parse().ok());
+                id.into_iter().for_each(|id| self.rig.send(self.device, &Packet::PubAck(ack(id))));
+            }
+            self.rig.settle();
+        }
+    }
+
+    /// The name of the device's current refusal.
+    fn refusal(&mut self) -> Option<String> {
+        self.rig.wait(2 * SETTLED);
+        let device = self.rig.device("pump");
+        device.refusal_reason.filter(|_| device.is_refusal_current)
+    }
+
+    /// Does what can fail for a reason. With `fails`, it fails.
+    fn act_as_publisher(&mut self, reason: LossReason, fails: bool) {
+        let payload = |bad| if fails { bad } else { "1" };
+        match reason {
+            LossReason::PublishDenied => {
+                self.deny(AclType::PublishClientSend, "up", fails);
+                self.up("up", "1");
+            }
+            LossReason::SchemaRejected => self.up("t/1", payload("bad")),
+            LossReason::ExtensionRejected => self.up("hook", payload("reject")),
+            LossReason::ExtensionDiscarded => self.up("hook", payload("discard")),
+            LossReason::PayloadTooLarge => self.up("up", &"x".repeat(if fails { 600 } else { 1 })),
+            LossReason::DelayedRejected => self.up(&format!("$delayed/{}/up", payload("99")), "1"),
+            LossReason::NoSubscribers => {
+                let change =
+                    if fails { unsubscribe(2, "up") } else { subscribe(2, "up", AtMostOnce) };
+                self.rig.send(self.backend, &change);
+                self.up("up", "1");
+            }
+            LossReason::LimitReached => {
+                self.rig.state.as_mut().unwrap().is_retained_full = fails;
+                let sleeper = self.rig.connect_returning("sleeper");
+                self.rig.send(sleeper, &subscribe(1, "up", AtLeastOnce));
+                self.packet_id += 1;
+                let message = publish("up", AtLeastOnce, self.packet_id, "1");
+                self.rig.send(self.device, &Packet::Publish(Publish { retain: true, ..message }));
+            }
+            _ => self.act_as_subscriber(reason, fails),
+        }
+    }
+
+    fn act_as_subscriber(&mut self, reason: LossReason, fails: bool) {
+        let (device, count) = (self.device, if fails { 4 } else { 1 });
+        match reason {
+            LossReason::SubscribeDenied => {
+                self.rig.send(device, &unsubscribe(2, "news"));
+                self.deny(AclType::SubscribePattern, "news", fails);
+                self.rig.send(device, &subscribe(3, "news", AtMostOnce));
+            }
+            LossReason::ReplayDenied => {
+                self.rig.send(device, &unsubscribe(2, "$stream/s/@first/log"));
+                self.deny(AclType::Replay, "log", fails);
+                self.rig.send(device, &subscribe(3, "$stream/s/@first/log", AtMostOnce));
+                self.down("log", AtMostOnce, "1");
+            }
+            LossReason::SubscriptionLimit => {
+                self.rig.send(device, &unsubscribe(2, "news"));
+                for filter in (0..7).map(|it| it.to_string()) {
+                    let change = if fails {
+                        subscribe(2, &filter, AtMostOnce)
+                    } else {
+                        unsubscribe(2, &filter)
+                    };
+                    self.rig.send(device, &change);
+                    self.read();
+                }
+                self.rig.send(device, &subscribe(3, "news", AtMostOnce));
+            }
+            LossReason::ReceiveDenied => {
+                self.deny(AclType::PublishClientReceive, "down/a", fails);
+                self.down("down/a", AtMostOnce, "1");
+            }
+            LossReason::ExtensionWithheld => {
+                self.down("down/hook", AtMostOnce, if fails { "reject" } else { "1" })
+            }
+            LossReason::DeliveryTooLarge => {
+                self.down("down/a", AtMostOnce, &"x".repeat(if fails { 300 } else { 1 }))
+            }
+            LossReason::QueueFull => {
+                self.read();
+                return (0..count).for_each(|_| self.down("down/a", AtLeastOnce, "1"));
+            }
+            LossReason::SlowConsumer => {
+                (0..count).for_each(|_| self.down("down/a", AtMostOnce, &"x".repeat(90)))
+            }
+            LossReason::Expired => {
+                self.down("down/a", AtLeastOnce, "1");
+                let mut message = publish("down/a", AtLeastOnce, 999, "1");
+                message.properties.message_expiry_seconds = Some(if fails { 1 } else { 99 });
+                self.rig.send(self.backend, &Packet::Publish(message));
+                self.rig.wait(1_500);
+            }
+            _ => return self.act_as_client(reason, fails),
+        }
+        self.read();
+    }
+
+    fn act_as_client(&mut self, reason: LossReason, fails: bool) {
+        match reason {
+            LossReason::RateLimited => {
+                // Enough for ten seconds.
+                (0..if fails { 55 } else { 1 }).for_each(|_| {
+                    let message = Packet::Publish(publish("up", AtMostOnce, 0, ""));
+                    self.rig.send(self.device, &message);
+                });
+                self.rig.wait(if fails { 0 } else { 5_000 });
+            }
+            LossReason::WillDenied => {
+                self.deny(AclType::PublishClientSend, "last", fails);
+                if fails { self.rig.lose(self.device) } else { self.reconnect() }
+            }
+            _ if !fails => {
+                self.reconnect();
+                self.rig.wait(60_000);
+                self.rig.send(self.device, &Packet::PingReq);
+                self.rig.lose(self.device);
+                self.log_in();
+            }
+            LossReason::ConnectRejected => {
+                let who = RejectedClient {
+                    client_id: Some("pump"),
+                    username: Some("ann"),
+                    address: None,
+                };
+                self.rig.engine.record_rejection(self.rig.now, who, "wrong password".into());
+            }
+            LossReason::RetainedSkipped => {
+                let payload = "x".repeat(150);
+                for topic in (0..4_200).map(|it| format!("r/{it}")) {
+                    let message =
+                        Message::new(&publish(&topic, AtLeastOnce, 1, &payload), Millis::NEVER);
+                    self.rig
+                        .retained
+                        .commit(RetainedChange { topic: topic.into(), message: message.ok() });
+                }
+                self.rig.send(self.device, &subscribe(2, "r/#", AtLeastOnce));
+                self.rig.lose(self.device);
+            }
+            LossReason::TakenOver => self.log_in(),
+            LossReason::PacketTooLarge => self.up("up", &"x".repeat(2_000)),
+            LossReason::Closed => self.rig.send_bytes(self.device, &[0, 0]),
+            _ => panic!("{reason:?} has no case"),
+        }
+    }
+}
+
+/// The metric of a reason, if the engine counts it.
+fn count(reason: LossReason, it: &Counters) -> Option<u64> {
+    Some(match reason {
+        LossReason::PublishDenied | LossReason::WillDenied => it.dropped.publish_denied,
+        LossReason::SubscribeDenied | LossReason::ReplayDenied => it.subscriptions_denied,
+        LossReason::ReceiveDenied => it.dropped.receive_denied,
+        LossReason::SchemaRejected => it.dropped.schema_refused,
+        LossReason::ExtensionRejected | LossReason::ExtensionWithheld => {
+            it.dropped.extension_refused
+        }
+        LossReason::PayloadTooLarge | LossReason::DeliveryTooLarge => it.dropped.too_large,
+        LossReason::DelayedRejected => it.dropped.delayed_refused,
+        LossReason::QueueFull | LossReason::RetainedSkipped => it.dropped.queue_full,
+        LossReason::SlowConsumer => it.dropped.slow_consumer,
+        LossReason::Expired => it.dropped.expired,
+        LossReason::PacketTooLarge => it.limits.packet_bytes,
+        LossReason::SubscriptionLimit => it.limits.subscriptions,
+        LossReason::RateLimited => it.quota_pauses,
+        _ => return None,
+    })
+}
+
+#[test]
+fn every_reason_is_absent_while_healthy_named_while_broken_and_gone_once_fixed() {
+    // A rule's dead letters are found by the admin API; `tests/console/devices.rs` has their row.
+    let reasons = LossReason::ALL.iter().filter(|it| **it != LossReason::DeadLettered);
+    for (&reason, is_durable) in
+        reasons.flat_map(|it| [(it, *it == LossReason::RetainedSkipped), (it, true)])
+    {
+        let (mut fleet, case) =
+            (Fleet::new(is_durable), format!("{reason:?}, durable: {is_durable}"));
+        fleet.act_as_publisher(reason, false);
+        assert_eq!(fleet.refusal(), None, "healthy: {case}");
+        assert_eq!(count(reason, fleet.rig.engine.counters()).unwrap_or(0), 0, "{case}");
+
+        fleet.rig.effects.clear();
+        fleet.act_as_publisher(reason, true);
+        assert_eq!(fleet.refusal().as_deref(), Some(reason.name()), "broken: {case}");
+        assert_ne!(count(reason, fleet.rig.engine.counters()), Some(0), "{case}");
+        let is_logged = fleet.rig.effects.iter().any(|it| {
+            matches!(it, Effect::Loss { .. } | Effect::Denied { .. } | Effect::Dropping { .. })
+        });
+        // The driver logs a rejected connection, and a message without subscribers is no error.
+        let needs_log = !matches!(reason, LossReason::ConnectRejected | LossReason::NoSubscribers);
+        assert_eq!(is_logged, needs_log, "{case}");
+
+        let connection = fleet.device;
+        fleet.act_as_publisher(reason, false);
+        fleet.read();
+        assert_eq!(fleet.refusal(), None, "fixed: {case}");
+        assert!(reason.recovery() == Recovery::Reconnect || fleet.device == connection, "{case}");
+    }
+}
+
+#[test]
+fn success_on_another_topic_ends_a_refusal_only_after_an_hour_without_it() {
+    let mut fleet = Fleet::new(false);
+    fleet.act_as_publisher(LossReason::PublishDenied, true);
+    for (wait, expected) in [(0, Some("publish_denied")), (3_600_000, None)] {
+        fleet.rig.wait(wait);
+        fleet.up("other", "1");
+        assert_eq!(fleet.refusal().as_deref(), expected);
+    }
+}
+
+#[test]
+fn a_passing_problem_does_not_clear_a_refused_subscription() {
+    let mut fleet = Fleet::new(false);
+    fleet.act_as_publisher(LossReason::SubscribeDenied, true);
+    for (fails, expected) in [(true, "schema_rejected"), (false, "subscribe_denied")] {
+        fleet.act_as_publisher(LossReason::SchemaRejected, fails);
+        assert_eq!(fleet.refusal().as_deref(), Some(expected));
+    }
+}
+
+#[test]
+fn a_message_that_its_commit_refuses_is_not_the_last_published() {
+    let mut fleet = Fleet::new(false);
+    fleet.act_as_publisher(LossReason::LimitReached, true);
+    fleet.rig.lose(fleet.device);
+    assert_eq!(fleet.rig.device("pump").last_published_ms, None);
+}
+
+#[test]
+fn messages_that_end_with_their_session_are_counted() {
+    for is_durable in [false, true] {
+        let mut rig = if is_durable { Rig::durable() } else { Rig::new() };
+        let (away, from) = (rig.connect(returning("away")), rig.client("from"));
+        rig.subscribe(away, "t", AtLeastOnce);
+        rig.lose(away);
+        (1..=3).for_each(|id| rig.send(from, &Packet::Publish(publish("t", AtLeastOnce, id, "1"))));
+        rig.wait(3_601_000);
+        if is_durable {
+            let mut expire = Vec::new();
+            assert!(Operation::Expire { sessions_max: 9 }.encode(&mut expire));
+            rig.commit_sessions(crate::types::ProposalId(u64::MAX), expire);
+        }
+        assert_eq!(rig.engine.counters().dropped.session_ended, 3, "durable: {is_durable}");
+    }
+}
