@@ -268,6 +268,7 @@ impl Fleet {
                 self.rig.engine.record_rejection(self.rig.now, who, "wrong password".into());
             }
             LossReason::RetainedSkipped => {
+                self.rig.state.as_mut().unwrap().limits.messages_max = 10_000;
                 let payload = "x".repeat(150);
                 for topic in (0..4_200).map(|it| format!("r/{it}")) {
                     let message =
