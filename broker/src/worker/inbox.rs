@@ -73,6 +73,9 @@ fn delivered_bytes(message: &ToWorker) -> usize {
     }
 }
 
+/// How long a stopping worker waits for its last reports to the device registry.
+const REPORTS_MILLIS: u64 = 1_000;
+
 /// Disconnects every client and waits for them to close, with a timeout.
 async fn stop(worker: &Rc<Worker>, mut inbox: mpsc::Receiver<ToWorker>) {
     worker.is_stopping.set(true);
@@ -83,8 +86,14 @@ async fn stop(worker: &Rc<Worker>, mut inbox: mpsc::Receiver<ToWorker>) {
         tokio::task::yield_now().await;
     }
     worker.flush.set();
+    let reports_due = worker.now().plus(REPORTS_MILLIS);
+    let is_busy = || {
+        let engine = worker.engine.borrow();
+        engine.has_unrouted_messages()
+            || engine.inspect().has_device_reports() && worker.now() < reports_due
+    };
     let gone = async {
-        while worker.socket_count() > 0 || worker.engine.borrow().has_unrouted_messages() {
+        while worker.socket_count() > 0 || is_busy() {
             tokio::time::sleep(STOP_POLL).await;
             // The messages of disconnect hooks, and the commits of held ones, return through the hub.
             while let Ok(message) = inbox.try_recv() {

@@ -100,6 +100,20 @@ fn a_stand_alone_broker_takes_its_devices_offline_after_a_crash() {
 }
 
 #[test]
+fn a_graceful_stop_keeps_the_time_of_the_last_message() {
+    let mut broker = Single::started("[devices]\nenabled = true");
+    let mut pumps = Vec::from_iter((0..5).map(|it| broker.client(&format!("pump-{it}"))));
+    pumps.iter_mut().for_each(|it| _ = it.publish_acknowledged("t", b"1"));
+    broker.alone.stop();
+    broker.alone.start();
+    let query = r#"{"search": "pump-", "not_published_for_seconds": 1, "limit": 2}"#;
+    eventually("all are silent", || {
+        let page: DevicePage = broker.call("POST", path::DEVICES_LIST, query);
+        page.more == 3 && page.devices.iter().all(|it| !it.online && it.last_published_ms.is_some())
+    });
+}
+
+#[test]
 fn a_rule_can_select_the_sequence_numbers_of_presence() {
     let sql = r#"SELECT sequence FROM "$events/client_connected", "$events/client_disconnected"
         WHERE clientid = 'pump'"#;

@@ -11,7 +11,7 @@ use broker_admin_api::{
     ClientEvent, ClientEventQuery, ClientRequest, Device, DeviceDiagnosis, DevicePage, DeviceQuery,
     Gathered, path,
 };
-use broker_core::state::{LiveActivity, update_device};
+use broker_core::state::{DevicePaging, LiveActivity, update_device};
 use broker_core::types::Millis;
 use broker_process::blocking::spawn_blocking;
 use broker_records::Actor;
@@ -73,8 +73,13 @@ async fn find(
         let (state, now, policy) =
             (context.raft.state(), context.raft.now(), context.records.current());
         let (date, asked) = (state.time().date_of(now).0, Arc::clone(&query));
+        let paging = match (is_live, found.len() < limit) {
+            (false, _) => DevicePaging::CountRest,
+            (true, true) => DevicePaging::List,
+            (true, false) => DevicePaging::CountOffline,
+        };
         let search =
-            move || state.find_devices(now, (&asked, &policy), after.as_deref(), (size, !is_live));
+            move || state.find_devices(now, (&asked, &policy), after.as_deref(), (size, paging));
         let (mut batch, later) = spawn_blocking(search).await?;
         after =
             batch.last().map(|it| it.client_id.clone()).filter(|_| is_live && batch.len() == size);

@@ -68,8 +68,8 @@ pub use consumer_groups::{
 pub(crate) use consumer_groups::{Finished, GROUP_LIMITS, Job, SUPPLY, ScanRequest};
 pub use delayed::validation::Unvalidated;
 pub use devices::{
-    AlertDelays, DeviceLimits, DeviceOperation, DeviceReport, DeviceStore, LiveActivity,
-    update_device,
+    AlertDelays, DeviceLimits, DeviceOperation, DevicePaging, DeviceReport, DeviceStore,
+    LiveActivity, update_device,
 };
 pub(crate) use devices::{
     CONNECTED_TOPIC, ConnectOptions, ConnectionInfo, DISCONNECTED_TOPIC, DeviceChange,

@@ -47,6 +47,8 @@ pub(super) struct DeviceReporter {
     erased_at: Option<Millis>,
     pub(super) activity: activity::Activities,
     refusals_in_batch: usize,
+    /// Proposed batches without an outcome.
+    batches_in_flight: usize,
     /// Whether a connected device may have a problem, from which it could recover.
     has_problems: bool,
     reconciler: reconcile::Reconciler,
@@ -112,6 +114,14 @@ fn registered_names(session: &Session) -> Option<(ClientId, Option<Arc<str>>)> {
 fn device_report(session: &Session, change: DeviceChange) -> Option<DeviceReport> {
     let (client_id, username) = registered_names(session)?;
     Some(DeviceReport { client_id, username, change, event_fields: None })
+}
+
+impl super::Inspector<'_> {
+    /// Whether reports to the device registry wait for their commit.
+    #[must_use]
+    pub const fn has_device_reports(&self) -> bool {
+        self.0.durable.devices.batches_in_flight > 0
+    }
 }
 
 impl Engine {
@@ -294,6 +304,7 @@ impl Devices<'_> {
             silent: config.silent_alert_seconds,
         };
         let wait = Completion::Devices(reports.clone());
+        self.durable.devices.batches_in_flight += 1;
         let operation =
             Operation::Devices(if delays != AlertDelays::default() && self.tracks_activity() {
                 DeviceOperation::ReportWithAlerts { worker, limits, delays, reports }
@@ -310,6 +321,8 @@ impl Devices<'_> {
         reports: Vec<DeviceReport>,
         result: ProposalResult,
     ) {
+        self.durable.devices.batches_in_flight =
+            self.durable.devices.batches_in_flight.saturating_sub(1);
         // A late report can raise an alert that no longer applies, so the scan must look again.
         for report in
             reports.iter().filter(|it| matches!(it.change, DeviceChange::Published { .. }))

@@ -36,8 +36,15 @@ impl Rig {
 
     fn found(&mut self, query: &DeviceQuery) -> Vec<String> {
         self.wait(SETTLED);
-        let found =
-            self.store().find_devices(self.now, (query, &Default::default()), None, (100, false)).0;
+        let found = self
+            .store()
+            .find_devices(
+                self.now,
+                (query, &Default::default()),
+                None,
+                (100, crate::state::DevicePaging::List),
+            )
+            .0;
         found.into_iter().map(|it| it.client_id).collect()
     }
 

@@ -239,6 +239,12 @@ impl Fleet {
     }
 
     fn act_as_client(&mut self, reason: LossReason, fails: bool) {
+        let retained = if reason == LossReason::RetainedSkipped { 9_000 } else { 0 };
+        for topic in (0..retained).map(|it| format!("r/{it}")) {
+            let message = Message::new(&publish(&topic, AtLeastOnce, 1, "1"), Millis::NEVER);
+            let message = message.ok().filter(|_| fails);
+            self.rig.retained.commit(RetainedChange { topic: topic.into(), message });
+        }
         match reason {
             LossReason::RateLimited => {
                 // Enough for ten seconds.
@@ -269,14 +275,6 @@ impl Fleet {
             }
             LossReason::RetainedSkipped => {
                 self.rig.state.as_mut().unwrap().limits.messages_max = 10_000;
-                let payload = "x".repeat(150);
-                for topic in (0..4_200).map(|it| format!("r/{it}")) {
-                    let message =
-                        Message::new(&publish(&topic, AtLeastOnce, 1, &payload), Millis::NEVER);
-                    self.rig
-                        .retained
-                        .commit(RetainedChange { topic: topic.into(), message: message.ok() });
-                }
                 self.rig.send(self.device, &subscribe(2, "r/#", AtLeastOnce));
                 self.rig.lose(self.device);
             }

@@ -20,7 +20,7 @@ pub(crate) use operation::{ConnectOptions, ConnectionInfo, DeviceChange};
 pub(crate) use presence::{
     CONNECTED_TOPIC, DISCONNECTED_TOPIC, PRESENCE_PREFIX, Presence, is_presence_filter,
 };
-pub use query::{LiveActivity, update_device};
+pub use query::{DevicePaging, LiveActivity, update_device};
 pub(super) use table::DeviceTable;
 
 use super::{ReplicatedState, lock};

@@ -18,6 +18,17 @@ use crate::types::{ClientId, Millis};
 /// Client IDs per erasure operation.
 const ERASURES_MAX: usize = 256;
 
+/// What a search counts besides its page.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum DevicePaging {
+    /// Nothing.
+    List,
+    /// The matches after the page.
+    CountRest,
+    /// The offline matches up to the end of a page of online ones.
+    CountOffline,
+}
+
 /// What only the worker of a connected device knows.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LiveActivity {
@@ -54,7 +65,7 @@ impl ReplicatedState {
         Some(self.describe_device(&entry, last_seen))
     }
 
-    /// Up to `limit` matches after a client ID and, with `counts_rest`, the number of further ones.
+    /// Up to `limit` matches after a client ID, and the number of others that `paging` counts.
     /// The registry lags behind online devices, so their workers may yet rule them out.
     #[must_use]
     pub fn find_devices(
@@ -62,7 +73,7 @@ impl ReplicatedState {
         now: Millis,
         (query, policy): (&DeviceQuery, &Policy),
         after: Option<&str>,
-        (limit, counts_rest): (usize, bool),
+        (limit, paging): (usize, DevicePaging),
     ) -> (Vec<Device>, u64) {
         let table = self.devices.lock().clone();
         let is_older = |at: Millis, seconds: u64| seconds == 0 || now.since(at) / 1_000 >= seconds;
@@ -84,8 +95,14 @@ impl ReplicatedState {
         };
         let mut matches = table.iter_after(after).filter_map(Packed::entry).filter(is_match);
         let describe = |it: Entry<'_>| self.describe_device(&it, table.last_seen(&it));
-        let page = matches.by_ref().take(limit).map(describe).collect();
-        (page, if counts_rest { matches.count() as u64 } else { 0 })
+        let mut offline = 0;
+        let is_listed = |it: &Entry<'_>| {
+            let is_counted = paging == DevicePaging::CountOffline && it.owner.is_none();
+            offline += u64::from(is_counted);
+            !is_counted
+        };
+        let page = matches.by_ref().filter(is_listed).take(limit).map(describe).collect();
+        (page, if paging == DevicePaging::CountRest { matches.count() as u64 } else { offline })
     }
 
     /// Whether the user's password is being rotated, and the device has not logged in with the new one.
