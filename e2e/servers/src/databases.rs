@@ -103,8 +103,8 @@ impl MariaDb {
         );
         site.write("setup.sql", &setup);
         let arguments = format!(
-            "{common} --bind-address=127.0.0.1 --port={} --socket=@/socket --init-file=@/setup.sql
-             --ssl-cert=@/cert.pem --ssl-key=@/key.pem",
+            "{common} --bind-address=127.0.0.1 --port={} --port-open-timeout=30 --socket=@/socket
+             --init-file=@/setup.sql --ssl-cert=@/cert.pem --ssl-key=@/key.pem",
             site.port
         );
         let serve = site.command(serve, &arguments);
