@@ -89,7 +89,8 @@ pub(super) fn apply_overlay(
     }
     let mut value = serde_json::to_value(raw).map_err(|error| invalid(error.to_string()))?;
     merge(&mut value, &Value::Object(overlay.clone()));
-    serde_json::from_value(value).map_err(|error| invalid(format!("brokerConfig: {error}")))
+    serde_path_to_error::deserialize(value)
+        .map_err(|error| invalid(format!("brokerConfig.{error}")))
 }
 
 /// Checks that `brokerConfig` may set this key.
@@ -219,6 +220,10 @@ mod tests {
             ("{sessions: {expiry_max_seconds: 1}}", "here: set spec.sessions.expiryMax instead"),
             ("{retained: {bytes_max: 1}}", "here: set spec.retained.bytesMax instead"),
             ("{partition_policy: serve}", "here: set spec.partitionPolicy instead"),
+            (
+                "{devices: {silent_alert_seconds: 5m}}",
+                "brokerConfig.devices.silent_alert_seconds: ",
+            ),
             ("{sessions: {durable_maxx: 1}}", "durable_maxx cannot be set here: the allowed keys"),
         ] {
             assert!(refused(overlay).contains(said), "{}", refused(overlay));
