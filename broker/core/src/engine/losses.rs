@@ -205,8 +205,13 @@ impl Deliveries<'_> {
                 (LossReason::PayloadTooLarge, "")
             }
             _ if self.config.is_delayed(publish.topic) => (LossReason::DelayedRejected, ""),
-            _ if is_proposed => (LossReason::LimitReached, of_limit::QUEUE),
-            _ => (LossReason::LimitReached, of_limit::ALL_QUEUES),
+            _ => {
+                self.durable.devices.activity.record_accepted(now, slot, publish.topic, false);
+                (
+                    LossReason::LimitReached,
+                    if is_proposed { of_limit::QUEUE } else { of_limit::ALL_QUEUES },
+                )
+            }
         };
         self.record_loss(now, slot, reason, Lost::Inbound(publish, code), detail);
     }
@@ -219,7 +224,7 @@ impl Deliveries<'_> {
             Some(why) => {
                 self.record_loss(now, slot, LossReason::LimitReached, Lost::Other(None), why)
             }
-            None => self.durable.devices.activity.record_stored(now, slot),
+            None => self.durable.devices.activity.record_stored(slot),
         }
     }
 

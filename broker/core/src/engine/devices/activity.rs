@@ -14,11 +14,11 @@ pub(in crate::engine) struct Activities(Vec<Activity>);
 
 #[derive(Debug, Default)]
 pub(super) struct Activity {
-    /// 0 until a message is accepted.
+    /// 0 until a message passes the ACLs, schemas and hooks. A limit of the broker makes no device silent.
     published_at: Millis,
     pub(super) problem: Option<Box<Problem>>,
-    /// Whether the registry is known to have an alert for silence.
-    pub(super) is_silent: Option<bool>,
+    /// Whether the registry is known to have no alert for silence. Only this worker can then fire it.
+    pub(super) has_no_alert: bool,
     pub(super) has_assigned_id: bool,
 }
 
@@ -129,9 +129,7 @@ impl Activities {
         is_stored: bool,
     ) {
         if let Some(activity) = self.0.get_mut(slot as usize) {
-            if is_stored {
-                activity.published_at = now;
-            }
+            activity.published_at = now;
             if let Some(problem) = &mut activity.problem {
                 problem.record_success(topic, is_stored);
             }
@@ -147,10 +145,8 @@ impl Activities {
     }
 
     /// Notes a committed message.
-    pub(in crate::engine) fn record_stored(&mut self, now: Millis, slot: SessionSlot) {
-        let Some(activity) = self.0.get_mut(slot as usize) else { return };
-        activity.published_at = now;
-        if let Some(problem) = &mut activity.problem {
+    pub(in crate::engine) fn record_stored(&mut self, slot: SessionSlot) {
+        if let Some(problem) = self.0.get_mut(slot as usize).and_then(|it| it.problem.as_mut()) {
             problem.has_succeeded |= problem.reason.recovery() == Recovery::Store;
         }
     }

@@ -323,12 +323,10 @@ impl Devices<'_> {
     ) {
         self.durable.devices.batches_in_flight =
             self.durable.devices.batches_in_flight.saturating_sub(1);
-        // A late report can raise an alert that no longer applies, so the scan must look again.
-        for report in
-            reports.iter().filter(|it| matches!(it.change, DeviceChange::Published { .. }))
-        {
+        // A report can fire an alert late, or follow one that fired while the device counted as offline.
+        for report in reports.iter().filter(|_| self.config.devices.silent_alert_seconds > 0) {
             if let Some(slot) = self.sessions.slot_of(report.client_id.as_str()) {
-                self.durable.devices.activity.of(slot).is_silent = None;
+                self.durable.devices.activity.of(slot).has_no_alert = false;
             }
         }
         if result == ProposalResult::Done {

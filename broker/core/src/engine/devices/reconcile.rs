@@ -166,7 +166,7 @@ impl Devices<'_> {
             |since: Option<Millis>| since.is_none_or(|it| it.plus_seconds(seconds) <= now);
         let activity = self.durable.devices.activity.get(slot).filter(|it| !it.has_assigned_id)?;
         let published_at = activity.published_at();
-        if activity.is_silent == Some(is_quiet(published_at)) {
+        if activity.has_no_alert && !is_quiet(published_at) {
             return None;
         }
         let (client_id, username) = registered_names(self.sessions.get(slot)?)?;
@@ -175,8 +175,7 @@ impl Devices<'_> {
         let entry = entry
             .filter(|it| it.is_live && it.connection.connected_at == connection.connected_at)?;
         let is_silent = is_quiet(published_at.max(Some(entry.silent_from)));
-        self.durable.devices.activity.of(slot).is_silent =
-            Some(is_silent).filter(|it| *it == entry.is_silent);
+        self.durable.devices.activity.of(slot).has_no_alert = !is_silent && !entry.is_silent;
         // The worker of its previous connection may not have reported yet.
         if is_silent != entry.is_silent && (!is_silent || connection.connected_at <= settled) {
             self.report_published(slot, connection.connected_at);

@@ -110,6 +110,23 @@ fn a_failover_makes_no_busy_device_silent_and_repeats_no_alert() {
 }
 
 #[test]
+fn an_alert_that_fired_during_a_partition_resolves_when_the_broker_returns() {
+    let leader = broker();
+    let other = leader.peer_with(2, alerting());
+    let mut rigs = [leader, other];
+    let pump = rigs[1].client("pump");
+    report(&mut rigs[1], pump);
+    pass(&mut rigs, 1);
+    rigs[0].lose_node(2);
+    pass(&mut rigs[..1], 12);
+    rigs[1].now = rigs[0].now;
+    report(&mut rigs[1], pump);
+    pass(&mut rigs, 1);
+    let expected = ["offline firing", "silent firing", "offline resolved", "silent resolved"];
+    assert_eq!(alerts(&rigs[0]), expected);
+}
+
+#[test]
 fn the_messages_of_a_watched_device_propose_nothing() {
     let mut rig = broker();
     let pump = rig.client("pump");
