@@ -17,6 +17,7 @@ pub(super) struct Evidence {
     pub(super) dormant: Vec<String>,
     pub(super) is_enabled: bool,
     pub(super) has_quorum: bool,
+    pub(super) is_disk_low: bool,
 }
 
 /// Sorts a user's devices: online ones with a problem, other online ones, and then the most recent.
@@ -39,10 +40,10 @@ fn refusal(evidence: &Evidence) -> Option<(DeviceRefusal, LossReason)> {
     let registered = evidence.device.as_ref().filter(|it| it.is_refusal_current).and_then(|it| {
         let reason = LossReason::named(it.refusal_reason.as_ref()?)?;
         // Its last message had no subscribers, but that is not why it has stopped.
-        it.refusal
-            .clone()
-            .filter(|_| it.alerts.is_empty() || reason != LossReason::NoSubscribers)
-            .map(|it| (it, reason))
+        let has_stopped = !it.alerts.is_empty()
+            || !it.online && it.disconnect_reason.as_deref() != Some("normal");
+        Some((it.refusal.clone()?, reason))
+            .filter(|_| !has_stopped || reason != LossReason::NoSubscribers)
     });
     let dead_letter = evidence.dead_letter.clone().map(|(queue, topic, at_ms)| {
         let reason = LossReason::DeadLettered;
@@ -84,6 +85,11 @@ fn state(evidence: &Evidence) -> (DeviceVerdict, String, Option<&'static str>) {
                 Some(next_step),
             );
         }
+        Some(_) if evidence.is_disk_low => (
+            Unknown,
+            "It is online, but a broker's disk is nearly full, so refusals are not recorded",
+            Some("Messages that need storing are being refused: see the cluster's status"),
+        ),
         Some(it) if !it.alerts.is_empty() => (
             Problem,
             "It is online, but has not published for too long",
@@ -185,4 +191,45 @@ fn plain_rule(rule: &str) -> String {
         (" subscribeLiteral ", " subscribe "),
     ];
     TYPES.iter().fold(rule.to_owned(), |rule, (name, word)| rule.replacen(name, word, 1))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn verdict(device: Device, is_disk_low: bool) -> Option<DeviceVerdict> {
+        let (device, dormant) = (Some(device), Vec::new());
+        diagnose(Evidence {
+            device,
+            rejected: None,
+            dead_letter: None,
+            dormant,
+            is_enabled: true,
+            has_quorum: true,
+            is_disk_low,
+        })
+        .verdict
+    }
+
+    #[test]
+    fn a_message_without_subscribers_does_not_explain_a_lost_connection() {
+        for (reason, expected) in
+            [("normal", DeviceVerdict::Problem), ("keepalive_timeout", DeviceVerdict::Offline)]
+        {
+            let (mut device, kind) = (Device::default(), RefusalKind::NoSubscribers);
+            device.refusal =
+                Some(DeviceRefusal { at_ms: 1, kind, topic: None, rule: String::new() });
+            device.refusal_reason = Some("no_subscribers".into());
+            (device.is_refusal_current, device.disconnect_reason) = (true, Some(reason.into()));
+            assert_eq!(verdict(device, false), Some(expected));
+        }
+    }
+
+    #[test]
+    fn no_device_is_called_healthy_while_a_full_disk_hides_refusals() {
+        let mut device = Device::default();
+        device.online = true;
+        assert_eq!(verdict(device.clone(), false), Some(DeviceVerdict::Healthy));
+        assert_eq!(verdict(device, true), Some(DeviceVerdict::Unknown));
+    }
 }

@@ -181,6 +181,7 @@ async fn describe(
         dormant,
         is_enabled: is_enabled(&context),
         has_quorum: context.raft.status().has_leader_contact,
+        is_disk_low: context.raft.state().is_disk_low(),
     });
     answer.user_devices = user_devices;
     Ok(Json(Gathered { answer, silent: rejected.silent }))

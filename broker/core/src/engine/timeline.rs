@@ -129,7 +129,10 @@ impl Emitter<'_> {
         let (session, age, mut loss) =
             (connection.session, now.since(connection.connected_at), None);
         let reason = match fault {
-            None => "the broker could not store a message or send a response".into(),
+            None => {
+                loss = Some(LossReason::Closed);
+                "the broker could not store a message or send a response".into()
+            }
             Some(Fault::Code(ReasonCode::SessionTakenOver)) => {
                 let reason = "taken over by another connection with this client ID";
                 self.add_to_timeline(now, id, ClientEventKind::TakenOver, reason);

@@ -19,7 +19,8 @@ use crate::types::{ClientId, Millis};
 
 /// Refusals per batch. Over the limit, a device's next refusal is reported instead.
 const BATCH_MAX: usize = 256;
-/// A problem that has not recurred for this long is over, if the device has published since.
+/// A problem that has not recurred for this long is over, if the device has published since. A
+/// refused subscription never recurs, but still lacks its messages.
 const FORGOTTEN_MILLIS: u64 = 3_600_000;
 /// A Mosquitto bridge reports its state here, whether or not it may.
 const BRIDGE_STATE_PREFIX: &str = "$SYS/broker/connection/";
@@ -178,7 +179,8 @@ impl Devices<'_> {
         else {
             return true;
         };
-        let is_forgotten = activity.published_at() > Some(problem.at.plus(FORGOTTEN_MILLIS));
+        let is_forgotten = problem.reason.recovery() != Recovery::Subscribe
+            && activity.published_at() > Some(problem.at.plus(FORGOTTEN_MILLIS));
         let is_solved = |connection| problem.at <= before && problem.is_solved(session, connection);
         if !is_forgotten && !self.connections.of_session(session).is_some_and(is_solved) {
             return false;
@@ -191,7 +193,7 @@ impl Devices<'_> {
         let is_open = |it: &Problem| {
             self.connections.of_session(session).is_some_and(|on| !it.is_solved(session, on))
         };
-        let Some(earlier) = displaced.filter(|it| !is_forgotten && is_open(it)) else {
+        let Some(earlier) = displaced.filter(|it| is_open(it)) else {
             return true;
         };
         self.report_loss(now, slot, earlier.reason, earlier.topic.as_deref(), "");

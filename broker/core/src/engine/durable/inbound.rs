@@ -3,7 +3,7 @@
 use super::super::output_buffers::AckPacket;
 use super::super::publish::{Publisher, expiry};
 use super::super::{DropReason, Engine, EngineConfig, ProposalId};
-use super::{CommitLevel, Completion, DiskSpace, DurableRecipients};
+use super::{CommitLevel, Completion, DISK_FULL, DiskSpace, DurableRecipients};
 use crate::budget::Load;
 use crate::cluster_state::Feature;
 use crate::codec::ReasonCode;
@@ -12,6 +12,7 @@ use crate::connection::slot_of;
 use crate::engine::Effect;
 use crate::engine::Profile;
 use crate::engine::durable::RaftAccess;
+use crate::engine::losses::Lost;
 use crate::engine::reason::of_limit;
 use crate::engine::split_borrows::{Deliveries, Proposals};
 use crate::feed::Stamp;
@@ -97,6 +98,16 @@ impl Proposals<'_> {
                 && let Some(slot) = published.publisher.session()
             {
                 self.feeds().feed_qos0_message(now, publish, slot);
+                if self.durable.store().is_some_and(|it| it.is_disk_low()) {
+                    let lost = Lost::Other(Some(publish.topic));
+                    self.deliveries().record_loss(
+                        now,
+                        slot,
+                        LossReason::LimitReached,
+                        lost,
+                        DISK_FULL,
+                    );
+                }
             }
             return Proposed { proposal: None, is_full: false };
         }

@@ -269,13 +269,20 @@ impl Engine {
         self.sequencing().resolve_closed_qos2(proposal, result == ProposalResult::Done);
         let Some(id) = self.proposals.remove(&proposal) else { return };
         let is_refused = matches!(result, ProposalResult::Full | ProposalResult::Refused);
-        if is_refused || result == ProposalResult::Done {
-            self.deliveries().record_commit(now, id, is_refused.then_some(why_refused));
-        }
-        let Some(connection) = self.connections.get_mut(id) else { return };
-        let is_v5 = connection.version.is_v5();
+        let is_v5 = self.connections.get(id).is_some_and(|it| it.version.is_v5());
         // Mosquitto does not report full subscriber queues to publishers.
         let reports_full = is_v5 && self.config.mqtt.profile != Profile::Mosquitto;
+        if is_refused || result == ProposalResult::Done {
+            // A queue that drops an acknowledged message is its subscriber's problem.
+            let is_dropped =
+                result == ProposalResult::Full && !reports_full && why_refused == of_limit::QUEUE;
+            self.deliveries().record_commit(
+                now,
+                id,
+                (is_refused && !is_dropped).then_some(why_refused),
+            );
+        }
+        let Some(connection) = self.connections.get_mut(id) else { return };
         let kind = connection.pending_acks.as_ref().and_then(|acks| acks.kind_of(proposal));
         let refusal = match result {
             ProposalResult::Done | ProposalResult::Attached { .. } | ProposalResult::Key(_) => None,

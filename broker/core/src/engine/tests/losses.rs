@@ -5,12 +5,14 @@ use std::sync::Arc;
 use broker_policy::{AclType, Quotas};
 
 use super::devices::{SETTLED, config};
+use super::events::{declare_all, lines};
 use super::rig::*;
 use super::validation::ByPayload;
 use crate::codec::ReasonCode;
 use crate::codec::packet::*;
 use crate::engine::{
     Counters, DelayedLimits, Effect, EngineConfig, ListenerMqtt, ListenerRates, RejectedClient,
+    SessionsOutcome,
 };
 use crate::hooks::{EnabledHooks, HookCall, HookEvent, HookResult, Hooks};
 use crate::loss_reason::{LossReason, Recovery};
@@ -18,7 +20,7 @@ use crate::retained::RetainedChange;
 use crate::router::Message;
 use crate::state::streams::{StreamOperation, StreamSpec};
 use crate::state::{DelayLimits, Operation};
-use crate::types::{ConnectionId, Millis, QoS};
+use crate::types::{ConnectionId, Millis, ProtocolVersion, QoS};
 use crate::validation::{HookReason, Memory};
 
 /// Rejects or discards the messages under `hook/` whose payload says so.
@@ -308,6 +310,24 @@ fn count(reason: LossReason, it: &Counters) -> Option<u64> {
     })
 }
 
+/// The rule event of a reason. "Event limitations" in `docs/reference/rules.md` lists those without one.
+const fn event(reason: LossReason) -> Option<&'static str> {
+    use LossReason as R;
+    Some(match reason {
+        R::PublishDenied
+        | R::SchemaRejected
+        | R::ExtensionRejected
+        | R::PayloadTooLarge
+        | R::DelayedRejected
+        | R::NoSubscribers => "message.dropped",
+        R::QueueFull | R::SlowConsumer | R::Expired => "delivery.dropped",
+        R::Closed | R::PacketTooLarge | R::TakenOver | R::WillDenied | R::RetainedSkipped => {
+            "client.disconnected"
+        }
+        _ => return None,
+    })
+}
+
 #[test]
 fn every_reason_is_absent_while_healthy_named_while_broken_and_gone_once_fixed() {
     // A rule's dead letters are found by the admin API; `tests/console/devices.rs` has their row.
@@ -322,6 +342,8 @@ fn every_reason_is_absent_while_healthy_named_while_broken_and_gone_once_fixed()
         assert_eq!(count(reason, fleet.rig.engine.counters()).unwrap_or(0), 0, "{case}");
 
         fleet.rig.effects.clear();
+        declare_all(&mut fleet.rig, 1, &["$events/#"]);
+
         fleet.act_as_publisher(reason, true);
         assert_eq!(fleet.refusal().as_deref(), Some(reason.name()), "broken: {case}");
         assert_ne!(count(reason, fleet.rig.engine.counters()), Some(0), "{case}");
@@ -331,6 +353,8 @@ fn every_reason_is_absent_while_healthy_named_while_broken_and_gone_once_fixed()
         // The driver logs a rejected connection, and a message without subscribers is no error.
         let needs_log = !matches!(reason, LossReason::ConnectRejected | LossReason::NoSubscribers);
         assert_eq!(is_logged, needs_log, "{case}");
+        let events = lines(&fleet.rig, &["event", "clientid"]);
+        assert!(event(reason).is_none_or(|it| events.contains(&format!("{it} pump"))), "{case}");
 
         let connection = fleet.device;
         fleet.act_as_publisher(reason, false);
@@ -362,11 +386,88 @@ fn a_passing_problem_does_not_clear_a_refused_subscription() {
 }
 
 #[test]
-fn a_message_that_its_commit_refuses_is_not_the_last_published() {
+fn a_refused_subscription_is_not_forgotten_while_the_device_publishes() {
     let mut fleet = Fleet::new(false);
-    fleet.act_as_publisher(LossReason::LimitReached, true);
+    fleet.act_as_publisher(LossReason::SubscribeDenied, true);
+    fleet.rig.wait(2 * 3_600_000);
+    fleet.up("other", "1");
+    assert_eq!(fleet.refusal().as_deref(), Some("subscribe_denied"));
+}
+
+#[test]
+fn a_slow_connection_does_not_hide_the_problems_of_the_next_one() {
+    let mut fleet = Fleet::new(false);
+    fleet.act_as_publisher(LossReason::SlowConsumer, true);
+    fleet.reconnect();
+    fleet.rig.wait(60_000);
+    fleet.act_as_publisher(LossReason::RateLimited, true);
+    assert_eq!(fleet.refusal().as_deref(), Some("rate_limited"));
+}
+
+#[test]
+fn a_qos0_message_that_a_rule_misses_on_a_full_disk_is_logged_once() {
+    let mut fleet = Fleet::new(false);
+    declare_all(&mut fleet.rig, 1, &["up"]);
+    fleet.rig.store().set_disk_low(true);
+    (0..3).for_each(|_| {
+        fleet.rig.send(fleet.device, &Packet::Publish(publish("up", AtMostOnce, 0, "1")))
+    });
+    let is_loss =
+        |it: &&Effect| matches!(it, Effect::Loss { reason: LossReason::LimitReached, .. });
+    assert_eq!(fleet.rig.effects.iter().filter(is_loss).count(), 1);
+}
+
+#[test]
+fn full_queues_are_blamed_on_each_of_their_subscribers_and_not_on_the_publisher() {
+    let mut rig = Rig::durable_with(config(1_000));
+    rig.state.as_mut().unwrap().limits.messages_max = 1;
+    let sleepers = Vec::from_iter((0..300).map(|it| format!("sleeper-{it}")));
+    for name in &sleepers {
+        let sleeper = rig.connect(returning(name));
+        rig.subscribe(sleeper, "t", AtLeastOnce);
+        rig.lose(sleeper);
+    }
+    let pump = rig.connect(Connect { version: ProtocolVersion::V311, ..connect("pump") });
+    for id in 1..=3 {
+        rig.wait(SETTLED);
+        rig.send(pump, &Packet::Publish(publish("t", AtLeastOnce, id, "1")));
+    }
+    let sent_at = rig.now.0;
+    rig.lose(pump);
+    rig.wait(SETTLED);
+    let pump = rig.device("pump");
+    assert_eq!((pump.refusal, pump.last_published_ms), (None, Some(sent_at)));
+    for device in sleepers.iter().map(|it| rig.device(it)) {
+        let reason = device.refusal_reason.filter(|_| device.is_refusal_current);
+        assert_eq!(reason.as_deref(), Some("queue_full"), "{}", device.client_id);
+    }
+}
+
+#[test]
+fn a_client_that_is_closed_to_make_it_resend_is_told_why() {
+    let mut rig = Rig::durable_with(config(100));
+    declare_all(&mut rig, 1, &["t"]);
+    let pump = rig.connect(Connect { version: ProtocolVersion::V311, ..connect("pump") });
+    rig.wait(SETTLED);
+    rig.answers.sessions = false;
+    rig.send(pump, &Packet::Publish(publish("t", AtLeastOnce, 1, "1")));
+    rig.answer_held(&SessionsOutcome::Unknown);
+    rig.answers.sessions = true;
+    rig.commit_held();
+    rig.wait(SETTLED);
+    assert_eq!(rig.device("pump").refusal_reason.as_deref(), Some("closed"));
+}
+
+#[test]
+fn a_message_counts_as_published_if_its_device_leaves_before_the_commit() {
+    let mut fleet = Fleet::new(false);
+    declare_all(&mut fleet.rig, 1, &["up"]);
+    fleet.rig.answers.sessions = false;
+    fleet.up("up", "1");
+    fleet.rig.answers.sessions = true;
     fleet.rig.lose(fleet.device);
-    assert_eq!(fleet.rig.device("pump").last_published_ms, None);
+    fleet.rig.wait(SETTLED);
+    assert!(fleet.rig.device("pump").last_published_ms.is_some());
 }
 
 #[test]

@@ -5,6 +5,8 @@
 
 use std::sync::atomic::Ordering;
 
+use broker_admin_api::RefusalKind;
+
 use super::entry::{Activity, Alert, Entry, Refusal};
 use super::{
     AlertDelays, ConnectOptions, ConnectionInfo, DeviceChange, DeviceLimits, DeviceOperation,
@@ -176,13 +178,13 @@ impl Applier<'_> {
             entry.refusal_reason().zip(entry.refusal.map(|it| self.now.since(it.at)))
             && entry.has_current_refusal()
         {
-            use LossReason::{ConnectRejected, QueueFull, TakenOver};
+            use RefusalKind::{Connect, QueueFull, TakenOver};
             let is_exact = self.store.has_feature(Feature::DeviceActivity);
-            // No report ends these three.
-            let may_be_over = is_exact && matches!(last, ConnectRejected | QueueFull | TakenOver);
+            // These three kinds can end without a report.
+            let may_be_over = is_exact && matches!(last.kind(), Connect | QueueFull | TakenOver);
             // The timeline has the failed login, which may be another client's.
             let is_strangers =
-                is_exact && reason == ConnectRejected && entry.owner.is_some() && !may_be_over;
+                is_exact && reason.kind() == Connect && entry.owner.is_some() && !may_be_over;
             let lasts = if may_be_over { PRECEDENCE_MILLIS / 60 } else { PRECEDENCE_MILLIS };
             if is_strangers || last.priority() > reason.priority() && since < lasts {
                 return;

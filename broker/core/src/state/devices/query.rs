@@ -8,7 +8,7 @@ use broker_admin_api::{
 use broker_policy::Policy;
 use serde::{Deserialize, Serialize};
 
-use super::entry::{Alert, Entry, Packed};
+use super::entry::{Alert, Entry, Packed, Refusal};
 use super::{ConnectionInfo, DeviceOperation};
 use crate::loss_reason::LossReason;
 use crate::personal_data::has_topic;
@@ -84,7 +84,7 @@ impl ReplicatedState {
                 && (lists_assigned || !it.connection.has_assigned_id())
                 && query.username.as_ref().is_none_or(|name| it.username == Some(name))
                 && (!query.only_refused
-                    || it.has_current_refusal()
+                    || (it.has_current_refusal() || self.is_dropping(it) == Some(true))
                         && self.describe_device(it, it.last_seen).is_refusal_current)
                 && (!query.only_previous_password || self.has_previous_password(it, policy))
                 && is_older(it.silent_from(), query.not_published_for_seconds)
@@ -155,26 +155,48 @@ impl ReplicatedState {
         device.alerts = firing.map(|it| it.name().to_owned()).collect();
         device.sequence = entry.sequence;
         device.disconnect_reason = entry.disconnect.map(|it| it.1.to_owned());
-        device.refusal = entry.refusal.map(|it| DeviceRefusal {
-            at_ms: date(it.at),
-            kind: it.kind,
-            topic: it.topic.map(str::to_owned),
-            rule: it.rule.to_owned(),
-        });
         let reason = entry.refusal_reason();
-        device.refusal_reason = reason.map(|it| it.name().to_owned());
-        device.refusal_headline = reason.map(|it| it.headline().to_owned());
-        // A durable queue is full until it has drained, whichever connection drains it.
-        let is_dropping = reason.filter(|it| *it == LossReason::QueueFull).and_then(|_| {
-            Some(self.sessions.shard(entry.client_id).get(entry.client_id)?.is_dropping)
-        });
-        device.is_refusal_current = is_dropping.unwrap_or_else(|| {
-            entry.has_current_refusal()
-                && !has_outlived_refusal(&device)
-                && entry.refusal.is_some_and(|it| {
-                    it.kind != RefusalKind::QueueFull || it.at >= entry.connection.connected_at
-                })
-        });
+        set_refusal(&mut device, entry.refusal.zip(reason), date);
+        let is_current = entry.has_current_refusal()
+            && !has_outlived_refusal(&device)
+            && entry.refusal.is_some_and(|it| {
+                it.kind != RefusalKind::QueueFull || it.at >= entry.connection.connected_at
+            });
+        // A durable queue is full until it has drained, whether or not its report was stored.
+        device.is_refusal_current = match (self.is_dropping(entry), reason) {
+            (Some(is_dropping), Some(LossReason::QueueFull)) => is_dropping,
+            (Some(true), _) if !is_current || reason == Some(LossReason::NoSubscribers) => {
+                let full = Refusal {
+                    at: entry.since(),
+                    kind: RefusalKind::QueueFull,
+                    topic: None,
+                    rule: "",
+                };
+                set_refusal(&mut device, Some((full, LossReason::QueueFull)), date);
+                true
+            }
+            _ => is_current,
+        };
         device
     }
+
+    /// Whether the device's durable queue is dropping messages. `None` if it has none.
+    fn is_dropping(&self, entry: &Entry<'_>) -> Option<bool> {
+        Some(self.sessions.shard(entry.client_id).get(entry.client_id)?.is_dropping)
+    }
+}
+
+fn set_refusal(
+    device: &mut Device,
+    refusal: Option<(Refusal<'_>, LossReason)>,
+    date: impl Fn(Millis) -> u64,
+) {
+    device.refusal = refusal.map(|(it, _)| DeviceRefusal {
+        at_ms: date(it.at),
+        kind: it.kind,
+        topic: it.topic.map(str::to_owned),
+        rule: it.rule.to_owned(),
+    });
+    device.refusal_reason = refusal.map(|it| it.1.name().to_owned());
+    device.refusal_headline = refusal.map(|it| it.1.headline().to_owned());
 }
