@@ -21,6 +21,9 @@ pub(crate) struct BrokerPorts {
     /// The console port; `None` if the broker binary has no console.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) console: Option<u16>,
+    /// The manifest's ports, from which these were derived. The console's has an empty name.
+    #[serde(default)]
+    pub(crate) requested: BTreeMap<String, u16>,
 }
 
 impl BrokerPorts {

@@ -170,3 +170,17 @@ fn clients_connect_to_the_address_that_was_asked_for_and_find_it_in_the_certific
     let facts = operator_pki::CertificateFacts::from_pem(certificate.as_bytes()).unwrap();
     assert!(facts.names.contains(&"127.0.0.2".to_owned()), "{:?}", facts.names);
 }
+
+#[test]
+fn a_listener_moves_to_its_edited_port() {
+    let Some(mut env) = LocalFixture::with_one_broker() else { return };
+    let first = test_kit::free_ports(2);
+    let listeners =
+        format!("listeners: [{{name: tls, port: 8883}}, {{name: more, port: {first}}}]");
+    env.edit("cluster.yaml", "replicas: 1", &format!("replicas: 1\n  {listeners}"));
+    env.up_until_ready();
+    let is_open = |port| std::net::TcpStream::connect(("127.0.0.1", port)).is_ok();
+    assert!(is_open(first));
+    env.edit("cluster.yaml", &format!("port: {first}"), &format!("port: {}", first + 1));
+    env.until("the broker listens on the new port only", || is_open(first + 1) && !is_open(first));
+}

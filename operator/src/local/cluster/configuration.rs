@@ -45,7 +45,8 @@ pub(super) struct Request<'a> {
     pub(super) are_running: bool,
 }
 
-/// Assigns ports to every broker, reusing previous ports that are still free.
+/// Assigns ports to every broker. It keeps previous ports that are still free, unless the manifest's
+/// port has changed.
 ///
 /// # Errors
 /// There is no free port.
@@ -76,13 +77,18 @@ pub(super) fn assign_ports(
             continue;
         }
         let mut assigned = BrokerPorts { peer, ..BrokerPorts::default() };
+        let mut is_unchanged = |name: &str, port: u16| {
+            assigned.requested.insert(name.to_owned(), port);
+            before.requested.get(name).is_none_or(|it| *it == port)
+        };
         for (at, listener) in cluster.public_ports().iter().enumerate() {
             let own = u16::try_from(listener.port).unwrap_or(0);
-            let wanted = request.listener_port_base.filter(|_| at == 0).unwrap_or(own);
-            let remembered = before.listeners.get(&listener.name).copied();
+            let base = request.listener_port_base.filter(|_| at == 0);
+            let stays = is_unchanged(&listener.name, own) || base.is_some();
+            let remembered = before.listeners.get(&listener.name).copied().filter(|_| stays);
             let port = match remembered.filter(|_| request.are_running) {
                 Some(port) => port,
-                None => ports.add_listener(remembered, wanted).ok_or_else(none)?,
+                None => ports.add_listener(remembered, base.unwrap_or(own)).ok_or_else(none)?,
             };
             assigned.listeners.insert(listener.name.clone(), port);
         }
@@ -92,9 +98,11 @@ pub(super) fn assign_ports(
         };
         if request.has_console {
             let wanted = cluster.console.as_ref().and_then(|spec| spec.port?.try_into().ok());
-            let port = before.console.and_then(keep).or_else(|| match wanted {
+            let stays = is_unchanged("", wanted.unwrap_or(0));
+            let remembered = before.console.filter(|_| stays);
+            let port = remembered.and_then(keep).or_else(|| match wanted {
                 Some(wanted) => ports.add_listener(None, wanted),
-                None => ports.allocate_any(before.console),
+                None => ports.allocate_any(remembered),
             });
             assigned.console = Some(port.ok_or_else(none)?);
         }

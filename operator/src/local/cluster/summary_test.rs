@@ -79,7 +79,7 @@ impl Scene {
                 listeners: BTreeMap::from([("tls".to_owned(), 8883 + ordinal)]),
                 peer: 1,
                 admin: 2,
-                console: None,
+                ..BrokerPorts::default()
             },
         };
         let brokers: Vec<Configured> = (0..3).map(configured).collect();
