@@ -1,5 +1,6 @@
 //! Under load, `why` must name each troubled client's cause, and blame no healthy client.
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
@@ -10,6 +11,7 @@ use test_kit::within;
 
 use super::cluster::{APPLICATION, Cluster};
 use super::manifests::{PASSWORD, VICTIM};
+use super::neighbours::Habit;
 use crate::chaos::client::{Link, Shared, Transport};
 
 const WITHIN: Duration = Duration::from_secs(30);
@@ -25,6 +27,34 @@ const TROUBLES: [(&str, Provoke); 4] = [
         it.publish(Message::new("t", &vec![0; 8 << 20], AtLeastOnce)).map(drop)
     }),
 ];
+
+/// Asks about a neighbour's user. It must be blamed while it runs into a limit, and for nothing else.
+pub(super) fn check_neighbour(
+    cluster: &Cluster,
+    habit: Habit,
+    is_troubled: &AtomicBool,
+) -> Result<()> {
+    let user = habit.name();
+    within(WITHIN).until(&user, || {
+        let refused = cluster.up.ctl(&["devices", "--refused", "--search", &user])?;
+        let mut causes = Vec::new();
+        for client in refused["devices"].as_array().into_iter().flatten().take(3) {
+            let client = client["client_id"].as_str().unwrap_or_default();
+            let why = cluster.up.ctl(&["why", &format!("device/{client}")])?;
+            causes.extend(
+                why["device"]["refusal_reason"]
+                    .as_str()
+                    .filter(|_| why["verdict"] == "problem")
+                    .map(str::to_owned),
+            );
+        }
+        causes.retain(|it| it != "no_subscribers");
+        ensure!(causes.iter().all(|it| habit.troubles().contains(&it.as_str())), "{refused}");
+        ensure!(!causes.is_empty() || !is_troubled.load(Ordering::Relaxed), "no cause: {refused}");
+        println!("{user}: why names {causes:?}");
+        Ok(())
+    })
+}
 
 pub(super) fn check(cluster: &Cluster, shared: &Shared, transport: &Transport) -> Result<()> {
     let open = |client: &str, node: usize, password: &str| {

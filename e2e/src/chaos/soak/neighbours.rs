@@ -4,6 +4,7 @@
 //! bounded, by its own numbers or by that limit, so that the broker's usage can level off.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow};
@@ -56,6 +57,19 @@ impl Habit {
         self.to_possible_value().map(|value| value.get_name().to_owned()).unwrap_or_default()
     }
 
+    /// The reasons for which `why` may blame its clients, besides a message without subscribers.
+    pub(super) const fn troubles(self) -> &'static [&'static str] {
+        match self {
+            Self::RandomIds | Self::Broadcasts | Self::ForgottenPuback => {
+                &["queue_full", "limit_reached"]
+            }
+            Self::Stalled => &["queue_full"],
+            Self::ReplyTopics | Self::PodGroups => &["subscription_limit"],
+            Self::Retained | Self::Delayed => &["limit_reached"],
+            Self::Reconnects => &["taken_over"],
+        }
+    }
+
     /// The rounds of its rush, and the mean pause in milliseconds during and after the rush.
     const fn pace(self) -> (usize, u64, u64) {
         match self {
@@ -83,6 +97,8 @@ pub(super) struct Neighbour {
     publisher: Option<Link>,
     consumers: Vec<Link>,
     refusals: usize,
+    /// Whether its last round ran into a limit.
+    pub(super) is_troubled: Arc<AtomicBool>,
 }
 
 impl Neighbour {
@@ -107,6 +123,7 @@ impl Neighbour {
             publisher: None,
             consumers: Vec::new(),
             refusals: 0,
+            is_troubled: Arc::default(),
         }
     }
 
@@ -130,6 +147,7 @@ impl Neighbour {
         let (mut errors, mut last) = (0, String::new());
         while !self.shared.is_healed() && !self.shared.is_stopped() {
             let mut pause = if self.round < rush { quick } else { slow };
+            let refusals = self.refusals;
             match self.act() {
                 Ok(()) => self.round += 1,
                 Err(error) => {
@@ -138,6 +156,9 @@ impl Neighbour {
                     self.consumers.clear();
                 }
             }
+            // Nothing tells a stalled consumer of its drops, but the rush overflows its queue.
+            let has_overflowed = self.habit == Habit::Stalled && self.round >= rush;
+            self.is_troubled.store(self.refusals > refusals || has_overflowed, Ordering::Relaxed);
             std::thread::sleep(self.random.millis(0..2 * pause));
         }
         let (name, rounds, refusals) = (self.habit.name(), self.round, self.refusals);

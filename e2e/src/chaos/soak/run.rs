@@ -68,11 +68,12 @@ fn violations(
     if let Err(error) = newcomer::catch_up(&shared, &transport) {
         shared.history.violate(format!("own_limit: a backend paused at half its queue: {error:#}"));
     }
-    let mut neighbours = Vec::new();
+    let (mut neighbours, mut troubled) = (Vec::new(), Vec::new());
     for habit in &args.only {
         let login = cluster.login(&habit.name())?;
         let neighbour = Neighbour::new(*habit, Arc::clone(&shared), transport.clone(), login, seed);
         neighbour.accumulate()?;
+        troubled.push((*habit, Arc::clone(&neighbour.is_troubled)));
         neighbours.push(neighbour);
     }
     let mut clients = Clients::steady(&shared, &transport, seed)?;
@@ -80,7 +81,9 @@ fn violations(
     let history = &shared.history;
     let samples = watch(cluster, args.seconds, stop)?;
     // The neighbours still hold all that they have taken.
-    if let Err(error) = diagnosis::check(cluster, &shared, &transport) {
+    let diagnosed =
+        troubled.iter().try_for_each(|it| diagnosis::check_neighbour(cluster, it.0, &it.1));
+    if let Err(error) = diagnosed.and_then(|()| diagnosis::check(cluster, &shared, &transport)) {
         history.violate(format!("diagnosed: {error:#}"));
     }
     newcomer::arrive(&shared, &transport);
