@@ -118,6 +118,8 @@ loss_reasons! {
         "List the dead letters to see the error, correct it, and replay them";
     RetainedSkipped "retained_skipped" QueueFull Reconnect,
         "It disconnected before it had all retained messages", "Make the device subscribe again";
+    SubscribeRejected "subscribe_rejected" Subscribe Subscribe, "Its subscription was rejected",
+        "Correct the filter, or the stream or extension that rejects it. The device must then subscribe again";
 }
 
 impl LossReason {

@@ -5,11 +5,15 @@ use std::sync::Arc;
 
 use broker_policy::Action;
 
+use super::hooks::subscriptions_after_hooks;
+
 use super::reason::of_limit;
 use super::split_borrows::Deliveries;
+use super::streams::StreamResults;
 use super::{DropReason, Effect};
 use crate::codec::ReasonCode;
-use crate::codec::packet::Publish;
+use crate::codec::packet::{Publish, Subscribe};
+use crate::hooks::HookResult;
 use crate::loss_reason::LossReason;
 use crate::message_store::StoredMessage;
 use crate::router::{Author, Message};
@@ -228,15 +232,46 @@ impl Deliveries<'_> {
         }
     }
 
-    /// Records a subscription for which the session has no room.
-    pub(super) fn record_subscription_limit(
+    /// Records a subscription that was rejected, other than by the ACLs.
+    pub(super) fn record_rejected_filter(
         &mut self,
         now: Millis,
         slot: SessionSlot,
         filter: &str,
+        (code, why): (ReasonCode, &str),
     ) {
-        let (lost, rule) = (Lost::Other(Some(filter)), "sessions.subscriptions_max");
-        self.record_loss(now, slot, LossReason::SubscriptionLimit, lost, rule);
+        let reason = match code {
+            ReasonCode::QuotaExceeded => LossReason::SubscriptionLimit,
+            _ => LossReason::SubscribeRejected,
+        };
+        self.record_loss(now, slot, reason, Lost::Other(Some(filter)), why);
+    }
+
+    /// Records the rejections among the reason codes of a SUBSCRIBE. ACLs and streams record their own.
+    pub(super) fn record_subscribe(
+        &mut self,
+        now: Millis,
+        slot: SessionSlot,
+        subscribe: &Subscribe<'_>,
+        (hook_results, served): (&[HookResult], &StreamResults),
+        codes: impl Iterator<Item = ReasonCode>,
+    ) {
+        let filters =
+            subscribe.filters.iter().zip(subscriptions_after_hooks(subscribe, hook_results));
+        for (position, (code, (sent, after_hooks))) in codes.zip(filters).enumerate() {
+            let why = match (after_hooks, code) {
+                _ if !code.is_error() || served.contains_key(&position) => continue,
+                (Err(_), _) => "an extension rejected it",
+                (_, ReasonCode::NotAuthorized) => continue,
+                (_, ReasonCode::QuotaExceeded) => "sessions.subscriptions_max",
+                (_, ReasonCode::TopicFilterInvalid) => "the topic filter is not valid",
+                _ => "the broker does not support it",
+            };
+            let filter = after_hooks.unwrap_or(sent).filter;
+            let own =
+                self.config.effective_filter(self.listeners().options_of_session(slot), filter);
+            self.record_rejected_filter(now, slot, own.as_deref().unwrap_or(filter), (code, why));
+        }
     }
 
     /// Records that the ACLs deny a subscription, or pause a stream reader.

@@ -8,6 +8,7 @@ use broker_policy::realm::login_name;
 use super::listener_restrictions::ListenerRules as _;
 use super::subscribe_response::Added;
 use super::{Engine, EngineConfig, InterestSeq, ListenerMqtt};
+use crate::codec::ReasonCode;
 use crate::codec::packet::{SubscribeFilter, SubscriptionOptions};
 use crate::session::{SessionSlot, Subscription, SubscriptionState};
 use crate::topic::{LEVELS_MAX, RewriteAction, TopicFilter, rewrite};
@@ -78,7 +79,16 @@ impl Engine {
             // Unauthorised subscriptions are skipped.
             let cursor = match self.subscribe_one(now, slot, &filter, None) {
                 Ok(added) => added.retained_cursor(),
-                Err(_) => None,
+                Err(ReasonCode::NotAuthorized) => None,
+                Err(code) => {
+                    self.deliveries().record_rejected_filter(
+                        now,
+                        slot,
+                        filter.filter,
+                        (code, "auto_subscriptions"),
+                    );
+                    None
+                }
             };
             self.sessions.add_lookups(slot, cursor.into_iter().collect());
         }

@@ -115,8 +115,7 @@ impl Engine {
             if position >= self.config.sessions.subscription_limit() {
                 // Filters beyond the session's limit are rejected unchecked.
                 self.counters.limits.subscriptions += 1;
-                let text = filter.map_or("", |it| it.filter);
-                self.deliveries().record_subscription_limit(now, session, text);
+
                 response.reason_codes.push(ReasonCode::QuotaExceeded);
                 continue;
             }
@@ -129,6 +128,16 @@ impl Engine {
                     response.reason_codes.push(reason_code);
                 }
             }
+        }
+        if response.reason_codes.iter().any(|it| it.is_error()) {
+            let codes = response.reason_codes.iter().copied();
+            self.deliveries().record_subscribe(
+                now,
+                session,
+                subscribe,
+                (&hook_results, &served),
+                codes,
+            );
         }
         self.sessions.number_cursors(session, &mut response.cursors);
         self.start_lookups(now, id, response);
@@ -368,7 +377,6 @@ impl Deliveries<'_> {
         let session = self.sessions.get(slot).ok_or(ReasonCode::UnspecifiedError)?;
         let is_new = session.subscription_index(text).is_none();
         if is_new && !self.has_subscription_capacity(text, session.subscription_count(), 0) {
-            self.record_subscription_limit(now, slot, text);
             return Err(ReasonCode::QuotaExceeded);
         }
         // Members would see each device's changes out of order.

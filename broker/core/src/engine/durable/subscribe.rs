@@ -65,15 +65,15 @@ impl Engine {
         }
         self.deliveries().limit_uncommitted_filters(slot, &mut filters);
         for (position, filter) in subscriptions_after_hooks(subscribe, hook_results).enumerate() {
-            if let (Ok(it), Err(code), false) =
+            if let (Ok(_), Err(code), false) =
                 (filter, &filters[position], served.contains_key(&position))
             {
                 self.counters.limits.count_subscription(*code);
-                if *code == ReasonCode::QuotaExceeded {
-                    self.deliveries().record_subscription_limit(now, slot, it.filter);
-                }
             }
         }
+        let codes =
+            filters.iter().map(|it| it.as_ref().err().copied().unwrap_or(ReasonCode::Success));
+        self.deliveries().record_subscribe(now, slot, subscribe, (hook_results, served), codes);
         self.proposals().charge_subscribe((id, slot), subscribe.packet_id, &mut filters);
         let subscriptions: Vec<SubscriptionState> =
             filters.iter().flatten().map(subscription_state).collect();

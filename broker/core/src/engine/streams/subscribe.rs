@@ -140,10 +140,13 @@ impl Streams<'_> {
             }
         }
         let plans = self.readers.opening.remove(&id).and_then(|it| it.plans).unwrap_or_default();
-        if let Some((&index, Err((_, why)))) = plans.iter().find(|(_, plan)| plan.is_err()) {
+        if let Some((&index, Err((code, why)))) = plans.iter().find(|(_, plan)| plan.is_err()) {
             // MQTT 3.1.1 has no Reason String.
             let text = sent.filters.iter().nth(index).map_or("", |one| one.filter);
             self.report_reader_problem(slot, text, why.clone());
+            if *code != ReasonCode::NotAuthorized {
+                self.deliveries().record_rejected_filter(now, slot, text, (*code, why));
+            }
             self.events().add_to_timeline(
                 now,
                 id,

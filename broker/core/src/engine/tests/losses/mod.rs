@@ -1,5 +1,7 @@
 //! Tests that every loss reaches the metrics, the log and the device registry, and ends with its cause.
 
+mod attribution;
+
 use std::sync::Arc;
 
 use broker_policy::{AclType, Quotas};
@@ -198,6 +200,7 @@ impl Fleet {
                 self.rig.send(device, &subscribe(3, "$stream/s/@first/log", AtMostOnce));
                 self.down("log", AtMostOnce, "1");
             }
+            LossReason::SubscribeRejected => self.read_late_stream(fails),
             LossReason::SubscriptionLimit => {
                 self.rig.send(device, &unsubscribe(2, "news"));
                 for filter in (0..7).map(|it| it.to_string()) {
@@ -238,6 +241,26 @@ impl Fleet {
             _ => return self.act_as_client(reason, fails),
         }
         self.read();
+    }
+
+    /// Subscribes to a stream. With `fails`, it does not exist.
+    fn read_late_stream(&mut self, fails: bool) {
+        let streams = vec![StreamSpec {
+            name: "late".into(),
+            filters: vec!["late".into()],
+            bytes_max: 1 << 26,
+            ..Default::default()
+        }];
+        let (filter, serial) = ("$stream/late/@first/late", u64::from(self.packet_id) + 2);
+        self.rig.send(self.device, &unsubscribe(2, filter));
+        let streams = if fails {
+            vec![StreamSpec { name: "other".into(), ..streams[0].clone() }]
+        } else {
+            streams
+        };
+        self.rig.commit(&Operation::Stream(StreamOperation::Declare { serial, streams }));
+        self.rig.send(self.device, &subscribe(3, filter, AtMostOnce));
+        self.down("late", AtMostOnce, "1");
     }
 
     fn act_as_client(&mut self, reason: LossReason, fails: bool) {
@@ -361,129 +384,5 @@ fn every_reason_is_absent_while_healthy_named_while_broken_and_gone_once_fixed()
         fleet.read();
         assert_eq!(fleet.refusal(), None, "fixed: {case}");
         assert!(reason.recovery() == Recovery::Reconnect || fleet.device == connection, "{case}");
-    }
-}
-
-#[test]
-fn success_on_another_topic_ends_a_refusal_only_after_an_hour_without_it() {
-    let mut fleet = Fleet::new(false);
-    fleet.act_as_publisher(LossReason::PublishDenied, true);
-    for (wait, expected) in [(0, Some("publish_denied")), (3_600_000, None)] {
-        fleet.rig.wait(wait);
-        fleet.up("other", "1");
-        assert_eq!(fleet.refusal().as_deref(), expected);
-    }
-}
-
-#[test]
-fn a_passing_problem_does_not_clear_a_refused_subscription() {
-    let mut fleet = Fleet::new(false);
-    fleet.act_as_publisher(LossReason::SubscribeDenied, true);
-    for (fails, expected) in [(true, "schema_rejected"), (false, "subscribe_denied")] {
-        fleet.act_as_publisher(LossReason::SchemaRejected, fails);
-        assert_eq!(fleet.refusal().as_deref(), Some(expected));
-    }
-}
-
-#[test]
-fn a_refused_subscription_is_not_forgotten_while_the_device_publishes() {
-    let mut fleet = Fleet::new(false);
-    fleet.act_as_publisher(LossReason::SubscribeDenied, true);
-    fleet.rig.wait(2 * 3_600_000);
-    fleet.up("other", "1");
-    assert_eq!(fleet.refusal().as_deref(), Some("subscribe_denied"));
-}
-
-#[test]
-fn a_slow_connection_does_not_hide_the_problems_of_the_next_one() {
-    let mut fleet = Fleet::new(false);
-    fleet.act_as_publisher(LossReason::SlowConsumer, true);
-    fleet.reconnect();
-    fleet.rig.wait(60_000);
-    fleet.act_as_publisher(LossReason::RateLimited, true);
-    assert_eq!(fleet.refusal().as_deref(), Some("rate_limited"));
-}
-
-#[test]
-fn a_qos0_message_that_a_rule_misses_on_a_full_disk_is_logged_once() {
-    let mut fleet = Fleet::new(false);
-    declare_all(&mut fleet.rig, 1, &["up"]);
-    fleet.rig.store().set_disk_low(true);
-    (0..3).for_each(|_| {
-        fleet.rig.send(fleet.device, &Packet::Publish(publish("up", AtMostOnce, 0, "1")))
-    });
-    let is_loss =
-        |it: &&Effect| matches!(it, Effect::Loss { reason: LossReason::LimitReached, .. });
-    assert_eq!(fleet.rig.effects.iter().filter(is_loss).count(), 1);
-}
-
-#[test]
-fn full_queues_are_blamed_on_each_of_their_subscribers_and_not_on_the_publisher() {
-    let mut rig = Rig::durable_with(config(1_000));
-    rig.state.as_mut().unwrap().limits.messages_max = 1;
-    let sleepers = Vec::from_iter((0..300).map(|it| format!("sleeper-{it}")));
-    for name in &sleepers {
-        let sleeper = rig.connect(returning(name));
-        rig.subscribe(sleeper, "t", AtLeastOnce);
-        rig.lose(sleeper);
-    }
-    let pump = rig.connect(Connect { version: ProtocolVersion::V311, ..connect("pump") });
-    for id in 1..=3 {
-        rig.wait(SETTLED);
-        rig.send(pump, &Packet::Publish(publish("t", AtLeastOnce, id, "1")));
-    }
-    let sent_at = rig.now.0;
-    rig.lose(pump);
-    rig.wait(SETTLED);
-    let pump = rig.device("pump");
-    assert_eq!((pump.refusal, pump.last_published_ms), (None, Some(sent_at)));
-    for device in sleepers.iter().map(|it| rig.device(it)) {
-        let reason = device.refusal_reason.filter(|_| device.is_refusal_current);
-        assert_eq!(reason.as_deref(), Some("queue_full"), "{}", device.client_id);
-    }
-}
-
-#[test]
-fn a_client_that_is_closed_to_make_it_resend_is_told_why() {
-    let mut rig = Rig::durable_with(config(100));
-    declare_all(&mut rig, 1, &["t"]);
-    let pump = rig.connect(Connect { version: ProtocolVersion::V311, ..connect("pump") });
-    rig.wait(SETTLED);
-    rig.answers.sessions = false;
-    rig.send(pump, &Packet::Publish(publish("t", AtLeastOnce, 1, "1")));
-    rig.answer_held(&SessionsOutcome::Unknown);
-    rig.answers.sessions = true;
-    rig.commit_held();
-    rig.wait(SETTLED);
-    assert_eq!(rig.device("pump").refusal_reason.as_deref(), Some("closed"));
-}
-
-#[test]
-fn a_message_counts_as_published_if_its_device_leaves_before_the_commit() {
-    let mut fleet = Fleet::new(false);
-    declare_all(&mut fleet.rig, 1, &["up"]);
-    fleet.rig.answers.sessions = false;
-    fleet.up("up", "1");
-    fleet.rig.answers.sessions = true;
-    fleet.rig.lose(fleet.device);
-    fleet.rig.wait(SETTLED);
-    assert!(fleet.rig.device("pump").last_published_ms.is_some());
-}
-
-#[test]
-fn messages_that_end_with_their_session_are_counted() {
-    for is_durable in [false, true] {
-        let mut rig = if is_durable { Rig::durable() } else { Rig::new() };
-        let (away, from) = (rig.connect(returning("away")), rig.client("from"));
-        rig.subscribe(away, "t", AtLeastOnce);
-        rig.lose(away);
-        (1..=3).for_each(|id| rig.send(from, &Packet::Publish(publish("t", AtLeastOnce, id, "1"))));
-        rig.wait(3_601_000);
-        if is_durable {
-            let mut expire = Vec::new();
-            assert!(Operation::Expire { sessions_max: 9 }.encode(&mut expire));
-            rig.commit_sessions(crate::types::ProposalId(u64::MAX), expire);
-        }
-        assert_eq!(rig.engine.counters().dropped.session_ended, 3, "durable: {is_durable}");
     }
 }
