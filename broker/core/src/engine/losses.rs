@@ -6,7 +6,6 @@ use std::sync::Arc;
 use broker_policy::Action;
 
 use super::hooks::subscriptions_after_hooks;
-
 use super::reason::of_limit;
 use super::split_borrows::Deliveries;
 use super::streams::StreamResults;
