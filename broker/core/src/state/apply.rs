@@ -155,6 +155,7 @@ impl<'a> Applier<'a> {
 
     fn end_batch(mut self) -> SessionBatchResult {
         self.applied.live.append(&mut self.presence);
+        self.applied.drops.session_ended = std::mem::take(&mut self.bookkeeping.ended_messages);
         let outcomes = self.applied.outcomes.clone();
         self.bookkeeping.totals.operations += outcomes.len() as u64;
         self.bookkeeping.work.total += outcomes.len() as u64 * MESSAGE;

@@ -438,3 +438,15 @@ fn a_change_to_one_user_scans_no_other_users_sessions() {
         [false, false, true, true]
     );
 }
+
+#[test]
+fn messages_that_a_policy_change_deletes_are_counted_once() {
+    let mut machine = Machine::new();
+    let a = machine.attach("a");
+    machine.subscribe(session("a", a), "t", AtLeastOnce);
+    for payload in ["one", "two"] {
+        machine.publish("t", payload, AtLeastOnce);
+    }
+    machine.store.end_sessions_of(&broker_policy::Impact::Everyone, |_| true);
+    assert_eq!([(); 2].map(|()| machine.run(&[]).drops.session_ended), [2, 0]);
+}

@@ -98,6 +98,8 @@ pub(super) struct Bookkeeping {
     pub(super) downtime: Downtime,
     pub(super) totals: SessionTotals,
     pub(super) queues: QueueLedger,
+    /// Messages that ended with their sessions. The next batch to end reports them.
+    pub(super) ended_messages: u64,
     /// Sessions whose clients are connected, by process.
     pub(super) connected: BTreeMap<(NodeId, u64), u64>,
     /// Members of feeds that are woken at the end of the batch.

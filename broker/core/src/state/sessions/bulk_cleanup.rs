@@ -261,7 +261,10 @@ impl ReplicatedState {
                     self.insert(&mut control, member.into_remnant(Millis(0)));
                     control.wake_work_proposer();
                 }
-                record.iter().for_each(|it| control.queues.release_all(it));
+                if let Some(record) = &record {
+                    control.ended_messages += record.own_messages(record.queue.len());
+                    control.queues.release_all(record);
+                }
                 control.garbage.push(Box::new(record));
                 self.publish_totals(&control);
             }

@@ -18,6 +18,12 @@ impl SessionRecord {
         self.client_id.as_str().starts_with(MARK)
     }
 
+    /// Counts the messages among its first `entries` that no shared subscription takes back.
+    pub(super) fn own_messages(&self, entries: usize) -> u64 {
+        let own = self.queue.iter().take(entries).filter(|it| it.share().is_none());
+        own.filter_map(|it| it.message()).count() as u64
+    }
+
     pub(super) fn into_remnant(self, expires_at: Millis) -> Arc<Self> {
         Arc::new(Self {
             client_id: ClientId::new(&format!("{MARK}{}", self.attachment)),
@@ -41,8 +47,7 @@ impl Applier<'_> {
         let is_whole =
             record.queue.len() as u64 <= slice || !self.store.has_feature(Feature::Sweeps);
         let entries = if is_whole { record.queue.len() } else { slice as usize };
-        let own = record.queue.iter().take(entries).filter(|it| it.share().is_none());
-        self.applied.drops.session_ended += own.filter_map(|it| it.message()).count() as u64;
+        self.bookkeeping.ended_messages += record.own_messages(entries);
         self.reassign_shared_messages(&record, entries);
         if is_whole {
             return self.bookkeeping.queues.release_all(&record);
