@@ -35,16 +35,20 @@ fn refusal_of(rejected: &ClientEvent) -> DeviceRefusal {
     DeviceRefusal { at_ms, kind: RefusalKind::Connect, topic: None, rule }
 }
 
+/// The registry's refusal, if it still applies.
+fn registered_refusal(evidence: &Evidence) -> Option<(DeviceRefusal, LossReason)> {
+    let device = evidence.device.as_ref().filter(|it| it.is_refusal_current)?;
+    Some((device.refusal.clone()?, LossReason::named(device.refusal_reason.as_ref()?)?))
+}
+
 /// The refusal that matters most, and its reason.
 fn refusal(evidence: &Evidence) -> Option<(DeviceRefusal, LossReason)> {
-    let registered = evidence.device.as_ref().filter(|it| it.is_refusal_current).and_then(|it| {
-        let reason = LossReason::named(it.refusal_reason.as_ref()?)?;
-        // Its last message had no subscribers, but that is not why it has stopped.
-        let has_stopped = !it.alerts.is_empty()
-            || !it.online && it.disconnect_reason.as_deref() != Some("normal");
-        Some((it.refusal.clone()?, reason))
-            .filter(|_| !has_stopped || reason != LossReason::NoSubscribers)
+    let has_stopped = evidence.device.as_ref().is_some_and(|it| {
+        !it.alerts.is_empty() || !it.online && it.disconnect_reason.as_deref() != Some("normal")
     });
+    // A message without subscribers does not explain why a device has stopped.
+    let registered = registered_refusal(evidence)
+        .filter(|(_, reason)| !has_stopped || *reason != LossReason::NoSubscribers);
     let dead_letter = evidence.dead_letter.clone().map(|(queue, topic, at_ms)| {
         let reason = LossReason::DeadLettered;
         (DeviceRefusal { at_ms, kind: reason.kind(), topic: Some(topic), rule: queue }, reason)
@@ -153,7 +157,15 @@ pub(super) fn diagnose(evidence: Evidence) -> DeviceDiagnosis {
                 Some("Check its ACLs, and whether its user is suspended or in `orphans list`"),
             )
         }
-        (None, None) => state(&evidence),
+        (None, None) => {
+            let (verdict, mut headline, next_step) = state(&evidence);
+            // A device that sleeps without a DISCONNECT looks like one that has crashed.
+            if let Some((refusal, reason)) = registered_refusal(&evidence) {
+                headline = format!("{headline}. {}", reason.headline());
+                (answer.topic, answer.refusal) = (refusal.topic.clone(), Some(refusal));
+            }
+            (verdict, headline, next_step)
+        }
     };
     answer.summary = summary(&evidence, &answer, (verdict, &headline, next_step));
     (answer.verdict, answer.headline) = (Some(verdict), headline);
