@@ -92,7 +92,7 @@ fn placeholder_console(error: &io::Error) -> io::Result<Files> {
     // The Makefile sets it to Node.js's version, so `make` tries again after an installation.
     env_path("DUNLIN_NODE");
     emit_instruction(&format!(
-        "warning=this broker has no console: {error}. Building it requires Node.js 20.19 or newer \
+        "warning=this broker has no console: {error}. Building it requires Node.js 26 or newer \
          and the npm registry, or a prebuilt console in DUNLIN_CONSOLE_DIR. To retry, touch \
          broker/build.rs"
     ));

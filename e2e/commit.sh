@@ -20,6 +20,8 @@ check_out() {
 	tree=$work/release
 	mkdir "$tree"
 	git archive "$1" | tar -x -C "$tree"
+	# One compiler for both trees, so that they share their libraries.
+	cp rust-toolchain.toml "$tree"
 }
 
 # build_tree PROFILE_DIRECTORY DESTINATION ARGUMENTS_OF_CARGO...: builds the binaries and creates DESTINATION atomically.

@@ -22,7 +22,8 @@ dependencies() {
 		awk -v kinds="$1" '
 			/^[a-z]/ { kind = "normal" }
 			/^\[/ { kind = $0 }
-			/^.-- / && !/ \(\// && kind ~ kinds {
+			# Two versions of mimalloc cannot be linked in one workspace.
+			/^.-- / && !/ \(\// && $2 != "mimalloc" && kind ~ kinds {
 				alias = $2 "-" $3; gsub(/[.+]/, "-", alias)
 				version = substr($3, 2); sub(/\+.*/, "", version)
 				features = $NF; gsub(/[<>]/, "", features); gsub(/[^,]+/, "\"&\"", features)

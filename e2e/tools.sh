@@ -51,8 +51,8 @@ if [ "${1:-}" = peers ]; then
 fi
 
 # grpcio-tools includes protoc and Python's protobuf.
-fetch python python3 $'paho-mqtt>=2.1,<3\ngrpcio-tools>=1.70,<2\navro>=1.12,<2'
-fetch awsiot python3 awsiotsdk==1.31.0
+fetch python python3 $'paho-mqtt>=2.2,<3\ngrpcio-tools>=1.86,<2\navro>=1.12,<2'
+fetch awsiot python3 awsiotsdk==1.31.2
 fetch node npm "$(cat e2e/node/package.json)"
 fetch assemblyscript npm "$(cat "$wildcards/package-lock.json")"
 fetch kafka mvn 4.4.0

@@ -4,6 +4,6 @@
 set -euo pipefail
 binary=${1:?usage: images/has-console.sh BINARY}
 if grep -qaF '<meta name="dunlin-console" content="missing">' "$binary"; then
-	echo "$binary has no console: install Node.js 20.19 or newer with npm, or set DUNLIN_CONSOLE_DIR; then touch broker/build.rs and build again" >&2
+	echo "$binary has no console: install Node.js 26 or newer with npm, or set DUNLIN_CONSOLE_DIR; then touch broker/build.rs and build again" >&2
 	exit 1
 fi

@@ -26,5 +26,5 @@ need() { # word, program, how to install it
 left_out=$*
 need deny cargo-deny 'cargo install --locked cargo-deny'
 need helm helm 'curl -fsSL https://raw.githubusercontent.com/helm/helm/main/scripts/get-helm-3 | bash'
-need npm npm 'install Node.js 20.19 or newer'
+need npm npm 'install Node.js 26 or newer'
 exit $missing

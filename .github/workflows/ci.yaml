@@ -46,7 +46,7 @@ jobs:
     - uses: actions/checkout@v5
       with: {persist-credentials: false}
     - uses: actions/setup-node@v6
-      with: {node-version: 22, package-manager-cache: false}
+      with: {node-version: 26, package-manager-cache: false}
     - if: github.ref_type != 'tag'
       run: rustup toolchain install && xargs cargo check --locked <<<"$PACKAGES"
     - if: github.ref_type == 'tag'
@@ -79,7 +79,7 @@ jobs:
     - uses: actions/checkout@v5
       with: {persist-credentials: false}
     - uses: actions/setup-node@v6
-      with: {node-version: 22, package-manager-cache: false}
+      with: {node-version: 26, package-manager-cache: false}
     - run: rustup toolchain install && cargo install --locked cargo-deb@3.8.0 && make deb
     - uses: actions/upload-artifact@v6
       with: {name: "${{ matrix.runner }}", path: dist/*.deb, if-no-files-found: error}
@@ -104,7 +104,7 @@ jobs:
     - uses: actions/download-artifact@v7
       with: {path: dist, merge-multiple: true}
     - uses: actions/setup-node@v6
-      with: {node-version: 22, package-manager-cache: false}
+      with: {node-version: 26, package-manager-cache: false}
     - uses: sigstore/cosign-installer@v4.0.0
     - name: Install the cross-compiler
       run: |

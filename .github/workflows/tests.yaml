@@ -18,9 +18,11 @@ jobs:
     - uses: mamba-org/setup-micromamba@v3
       with: {environment-name: ci, create-args: kubernetes-server=1.34}
     - uses: actions/setup-go@v6
-      with: {go-version: stable, cache: false}
+      with: {go-version: "1.27", cache: false}
     - uses: actions/setup-node@v6
-      with: {node-version: 22, package-manager-cache: false}
+      with: {node-version: 26, package-manager-cache: false}
+    - uses: actions/setup-python@v6
+      with: {python-version-file: .python-version}
     - name: Free disk space for the builds
       run: sudo rm -rf /usr/local/lib/android /usr/share/dotnet
     # Ubuntu's AppArmor profile denies slapd the temporary directories that the tests give it.
@@ -37,4 +39,4 @@ jobs:
       env:
         E2E_ADDONS: e2e/install/prometheus-crds.sh
         CI_TIER: ${{ inputs.tier }}
-      run: sudo -E env "PATH=$PATH" "JAVA_HOME=$JAVA_HOME_17_X64" .ci/run "$CI_TIER"
+      run: sudo -E env "PATH=$PATH" "JAVA_HOME=$JAVA_HOME_25_X64" .ci/run "$CI_TIER"

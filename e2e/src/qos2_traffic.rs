@@ -78,7 +78,7 @@ impl Exchange {
         drop(first);
         let (s, r) = (Arc::clone(&seen), Arc::clone(&receiver));
         let subscriber = tokio::spawn(async move {
-            for attempt in 0.. {
+            for attempt in 0..usize::MAX {
                 let way = control_room(attempt);
                 s.note(receive(way, &id, &s, &r).await);
                 tokio::time::sleep(pause).await;
@@ -87,7 +87,7 @@ impl Exchange {
         let s = Arc::clone(&seen);
         let publisher = tokio::spawn(async move {
             let mut sender = Sender::default();
-            for attempt in 0.. {
+            for attempt in 0..usize::MAX {
                 let way = pump(attempt);
                 s.note(send(way, &sender_id, &s, &mut sender).await);
                 tokio::time::sleep(pause).await;

@@ -44,7 +44,7 @@ impl Readiness {
     pub fn mark_part_ready(&self) {
         let less = |awaited: usize| Some(awaited.saturating_sub(1));
         // Cannot fail: `less` always returns `Some`.
-        let _ = self.pending_parts.fetch_update(Ordering::Relaxed, Ordering::Relaxed, less);
+        let _ = self.pending_parts.try_update(Ordering::Relaxed, Ordering::Relaxed, less);
     }
 
     /// Whether all components are ready.

@@ -11,7 +11,7 @@ use operator::{kubernetes, local};
 fn main() -> ExitCode {
     let args = Args::parse();
     // Cannot fail: this is the first call to install the process-wide provider.
-    let _ = rustls::crypto::ring::default_provider().install_default();
+    let _ = (*broker_certificates::provider()).clone().install_default();
     let outcome = match args.command {
         Command::Run(run) => {
             let filter = args.log.as_deref().unwrap_or("info");

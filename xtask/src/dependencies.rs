@@ -110,7 +110,8 @@ pub(crate) fn check(root: &Path, breaches: &mut Vec<String>) -> Result<()> {
         breaches.extend(crate::profile::test_targets(&package, dir)?);
         let dependencies = package["dependencies"].as_array().context("cargo metadata")?;
         for dependency in dependencies {
-            let wanted = dependency["name"].as_str().context("cargo metadata: dependency")?;
+            let wanted = dependency["rename"].as_str().or(dependency["name"].as_str());
+            let wanted = wanted.context("cargo metadata: dependency")?;
             taken.insert(wanted.to_owned());
             let is_dev = dependency["kind"] == "dev";
             if let Some(to) = dependency["path"].as_str().filter(|_| !is_dev)

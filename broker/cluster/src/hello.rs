@@ -3,6 +3,7 @@
 //! A HELLO is a format byte followed by postcard. Brokers older than wire version 2 ignore
 //! everything after the name, so new fields are appended.
 
+use std::io;
 use std::net::SocketAddr;
 
 use broker_core::cluster_state::FEATURE_LEVEL_FIRST;
@@ -58,7 +59,7 @@ impl Hello {
     }
 
     /// The frame's body.
-    pub(super) fn encode(&self) -> Result<Vec<u8>, postcard::Error> {
+    pub(super) fn encode(&self) -> io::Result<Vec<u8>> {
         let first = FirstPart {
             wire: self.versions.wire,
             cluster_id: self.cluster_id.clone(),
@@ -69,8 +70,7 @@ impl Hello {
             feature_level_max: self.versions.feature_level_max,
             program: self.versions.program.clone(),
         };
-        let body = postcard::to_extend(&first, vec![FORMAT])?;
-        postcard::to_extend(&(second, self.epoch), body)
+        postcard::to_vec(&(FORMAT, first, second, self.epoch)).map_err(io::Error::other)
     }
 
     /// Decodes a frame; `None` unless it is a HELLO that this version can read.

@@ -168,7 +168,7 @@ pub fn encode_record(
 /// Adds the publisher to a record from [`encode_record`].
 #[cold]
 pub(crate) fn add_author(record: &mut Vec<u8>, author: Author<'_>) {
-    if let (Some(flags), Ok(bytes)) = (record.first_mut(), postcard::to_stdvec(&author)) {
+    if let (Some(flags), Ok(bytes)) = (record.first_mut(), postcard::to_vec(&author)) {
         let qos = *flags & QOS_BITS;
         *flags |= QOS_BITS;
         record.push(qos);

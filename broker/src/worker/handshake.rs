@@ -155,7 +155,6 @@ async fn upgrade_websocket<S: AsyncRead + AsyncWrite + Unpin>(
         return Ok((stream, None, None));
     }
     let mut client = peer.filter(|peer| listener.proxy().trusted_header(peer.ip()).is_some());
-    #[expect(clippy::result_large_err, reason = "the library's own signature")]
     let answer = |request: &Request, response: Response| {
         if !is_origin_allowed(request, &listener.websocket_origins) {
             worker.handle.counters.origin_refused();
@@ -214,7 +213,6 @@ fn error_response(status: StatusCode, text: &str) -> ErrorResponse {
 
 /// `mqtt` must be offered and is chosen; clients of 3.1 offer `mqttv3.1`. [MQTT-6.0.0-3]
 /// [MQTT-6.0.0-4]
-#[expect(clippy::result_large_err, reason = "the library's own signature")]
 fn choose_subprotocol(
     request: &Request,
     mut response: Response,

@@ -88,7 +88,7 @@ impl Cloud {
 }
 
 fn tls(pki: &Pki) -> Result<ServerConfig> {
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = test_kit::certificates::provider();
     let mut roots = RootCertStore::empty();
     roots.add(CertificateDer::from_pem_file(pki.dir.join("peer-ca.crt"))?)?;
     let clients = WebPkiClientVerifier::builder_with_provider(roots.into(), provider.clone());
@@ -111,7 +111,6 @@ struct Session<'a> {
 }
 
 impl Session<'_> {
-    #[expect(clippy::result_large_err, reason = "tungstenite chooses the callback's type")]
     fn serve(mut self, mut stream: StreamOwned<ServerConnection, TcpStream>) -> Result<()> {
         if self.service == Service::AwsSigned {
             let mut verdict = Ok(());

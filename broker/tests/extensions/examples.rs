@@ -47,8 +47,8 @@ fn toolchains() -> Option<PathBuf> {
         left_out("apt install wasi-libc libclang-rt-dev-wasm32");
         return None;
     }
-    if !run(&mut command("go list -f {{context.ReleaseTags}} unsafe")).contains("go1.24") {
-        left_out("Go 1.24 or newer");
+    if !run(&mut command("go list -f {{context.ReleaseTags}} unsafe")).contains("go1.27") {
+        left_out("Go 1.27 or newer");
         return None;
     }
     compiler

@@ -128,7 +128,7 @@ fn https_reaches_a_server_only_if_its_certificate_is_trusted() {
     let mut requester = Asker::new(&rig, "t");
     for (issuer, said) in [(Ca::root("theirs"), "certificate"), (ca, "200 hi")] {
         let leaf = issuer.localhost(ALWAYS);
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let provider = test_kit::certificates::provider();
         let config =
             ServerConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
         let config = config.unwrap().with_no_client_auth();

@@ -131,8 +131,7 @@ fn remove_slot_tables(data: &Path) {
     let bytes = old.content.range().read(0, usize::MAX).unwrap();
     let (bytes, length) = bytes.split_last_chunk().unwrap();
     let (state, manifest) = bytes.split_at(bytes.len() - u64::from_le_bytes(*length) as usize);
-    let manifest =
-        postcard::to_stdvec(&postcard::from_bytes::<Manifest>(manifest).unwrap()).unwrap();
+    let manifest = postcard::to_vec(&postcard::from_bytes::<Manifest>(manifest).unwrap()).unwrap();
     let mut new = store.begin(GroupId::META, &old.meta).unwrap();
     new.write_all(&[state, &manifest, &(manifest.len() as u64).to_le_bytes()].concat()).unwrap();
     new.finish().unwrap().make_current().unwrap();

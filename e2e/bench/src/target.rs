@@ -166,7 +166,7 @@ impl Tls {
         for certificate in certificates(ca)? {
             roots.add(certificate).with_context(|| format!("{}: trust anchor", ca.display()))?;
         }
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let provider = test_kit::certificates::provider();
         let builder = ClientConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()?
             .with_root_certificates(roots);

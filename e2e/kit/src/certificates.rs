@@ -176,10 +176,16 @@ pub fn roots(pem: &[u8]) -> Result<RootCertStore> {
     Ok(roots)
 }
 
+/// The crypto provider of test clients and servers, without the broker's additions.
+#[must_use]
+#[expect(deprecated, reason = "the broker uses ring too")]
+pub fn provider() -> Arc<rustls::crypto::CryptoProvider> {
+    Arc::new(rustls::crypto::ring::default_provider())
+}
+
 /// A client that trusts `ca` and optionally presents a chain and key, all in PEM.
 pub fn tls_client(ca: &[u8], shows: Option<(&[u8], &[u8])>) -> Result<Arc<ClientConfig>> {
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
-    let builder = ClientConfig::builder_with_provider(provider)
+    let builder = ClientConfig::builder_with_provider(provider())
         .with_safe_default_protocol_versions()?
         .with_root_certificates(roots(ca)?);
     let Some((chain, key)) = shows else { return Ok(Arc::new(builder.with_no_client_auth())) };

@@ -67,7 +67,7 @@ pub fn program(name: &str) -> Option<PathBuf> {
     let package = PACKAGES.iter().find(|(_, programs)| programs.contains(&name));
     let need = match name {
         "minio" => "conda-forge's minio-server".to_owned(),
-        "go" => "Go 1.24 or newer".to_owned(),
+        "go" => "Go 1.27 or newer".to_owned(),
         "kubectl" => "kubectl, on PATH".to_owned(),
         _ => format!("apt install {}", package.map_or(name, |(package, _)| package)),
     };

@@ -67,7 +67,7 @@ pub(crate) async fn declare(cluster: Cluster) {
     let mut live =
         vec![spec(SHORT, SHORT_BYTES, Vec::new()), spec(WHOLE, WHOLE_BYTES, vec![group])];
     live.retain(|_| cluster.features.streams);
-    for serial in 1.. {
+    for serial in 1..u64::MAX {
         let place = serial as usize % cluster.size();
         if let Some(node) = cluster.node(place).filter(|node| node.gate.is_open()) {
             let specs = live.iter().cloned().chain(cluster.archive.borrow().clone()).collect();

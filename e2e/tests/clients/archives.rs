@@ -113,9 +113,11 @@ impl S3 {
         minio.ask("backups", "-X PUT");
         let plain: SocketAddr = minio.server.address().parse()?;
         let made = Leaf::self_signed(&params(&["127.0.0.1"], ALWAYS));
-        let config = rustls::ServerConfig::builder()
-            .with_no_client_auth()
-            .with_single_cert(vec![der(&made.alone)], made.key_der())?;
+        let config =
+            rustls::ServerConfig::builder_with_provider(test_kit::certificates::provider())
+                .with_safe_default_protocol_versions()?
+                .with_no_client_auth()
+                .with_single_cert(vec![der(&made.alone)], made.key_der())?;
         let acceptor = tokio_rustls::TlsAcceptor::from(Arc::new(config));
         let listener = TcpListener::bind("127.0.0.1:0").await?;
         let endpoint = format!("https://{}", listener.local_addr()?);

@@ -21,8 +21,7 @@ pub(crate) struct Running {
 
 /// The binaries are in the parent of the test binary's directory.
 pub(crate) fn binaries() -> PathBuf {
-    let test = std::env::current_exe().expect("own path");
-    test.parent().and_then(Path::parent).expect("target folder").to_owned()
+    Path::new(env!("CARGO_BIN_EXE_dunlin-e2e")).parent().expect("target directory").to_owned()
 }
 
 pub(crate) fn root() -> PathBuf {

@@ -57,7 +57,9 @@ impl Client {
         };
         let mut roots = RootCertStore::empty();
         roots.add_parsable_certificates(chain("ca.crt")?);
-        let tls = ClientConfig::builder().with_root_certificates(roots);
+        let tls = ClientConfig::builder_with_provider(broker_certificates::provider())
+            .with_safe_default_protocol_versions()?
+            .with_root_certificates(roots);
         let (tls, password) = if member.has_certificate {
             let key = PrivateKeyDer::from_pem_slice(&entry("tls.key")?)?;
             (tls.with_client_auth_cert(chain("tls.crt")?, key)?, None)

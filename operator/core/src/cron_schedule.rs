@@ -2,8 +2,8 @@
 
 use croner::Cron;
 use croner::parser::{CronParser, Seconds, Year};
+use croner_jiff::tz::{TimeZone, TimeZoneDatabase};
 use jiff::Timestamp;
-use jiff::tz::TimeZone;
 
 /// A five-field cron expression in a time zone, known to fire at least once.
 #[derive(Clone, Debug, PartialEq)]
@@ -46,7 +46,7 @@ impl Schedule {
             cause: error.to_string().trim_end_matches('.').to_owned(),
         })?;
         let zone = match zone {
-            Some(name) => jiff::tz::TimeZoneDatabase::bundled()
+            Some(name) => TimeZoneDatabase::bundled()
                 .get(name)
                 .map_err(|_| ScheduleError::UnknownZone(name.to_owned()))?,
             None => TimeZone::UTC,
@@ -61,8 +61,12 @@ impl Schedule {
     /// The first time after `time` at which the schedule fires.
     #[must_use]
     pub fn next_after(&self, time: Timestamp) -> Option<Timestamp> {
-        let whole = Timestamp::from_second(time.as_second()).ok()?.to_zoned(self.zone.clone());
-        self.cron.find_next_occurrence(&whole, false).ok().map(|next| next.timestamp())
+        let whole = croner_jiff::Timestamp::from_second(time.as_second()).ok()?;
+        let next = self
+            .cron
+            .find_next_occurrence(&whole.to_zoned_datetime(self.zone.clone()), false)
+            .ok()?;
+        Timestamp::from_second(next.timestamp().as_second()).ok()
     }
 }
 

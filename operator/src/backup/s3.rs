@@ -207,7 +207,7 @@ impl Bucket {
         let complete = {
             let etags = etags.iter().map(String::as_str);
             let action = self.signer.complete_multipart_upload(Some(&credentials), key, id, etags);
-            let body = action.clone().body();
+            let body = action.clone().body().map_err(|_| self.not_s3_error())?;
             Call::sign("s3:PutObject", action, body.into())
         };
         self.send_for_text(complete).await.map(drop)

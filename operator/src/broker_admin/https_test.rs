@@ -41,7 +41,7 @@ fn client(authority: &Authority) -> HttpsAdmin {
 }
 
 fn server_config(authority: &Authority) -> ServerConfig {
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = test_kit::certificates::provider();
     let mut roots = RootCertStore::empty();
     let anchor = authority.trust_anchor_pem(Purpose::Admin);
     roots.add(CertificateDer::from_pem_slice(anchor.as_bytes()).unwrap()).unwrap();

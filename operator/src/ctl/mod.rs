@@ -69,16 +69,14 @@ enum Program {
 }
 
 /// Runs `mqtt-operator ctl`.
-#[must_use]
 pub fn main(args: &CtlArgs) -> ExitCode {
     run_to_exit_code(run(args, Program::Operator))
 }
 
 /// Runs `kubectl-mqtt` with the arguments of this process.
-#[must_use]
 pub fn plugin_main() -> ExitCode {
     // The whole process uses one provider, and this is the first call.
-    let _ = rustls::crypto::ring::default_provider().install_default();
+    let _ = (*broker_certificates::provider()).clone().install_default();
     match completion::requested_words() {
         Some(words) => run_to_exit_code(completion::print_candidates(&words)),
         None => run_to_exit_code(run(&PluginArgs::parse().ctl, Program::Plugin)),

@@ -168,7 +168,6 @@ impl<E: Environment> Feeds<E> {
     /// Validates and proposes messages immediately, in call order. Only a large call that a queue
     /// can refuse is proposed part by part. Resolves once the messages are routed, so that a member
     /// cannot outrun the workers.
-    #[must_use]
     pub fn publish<'a>(
         &self,
         publications: impl IntoIterator<Item = &'a Publication, IntoIter: Clone>,
@@ -263,7 +262,7 @@ impl<E: Environment> Feeds<E> {
             left.checked_sub(bytes).filter(|_| !is_arrival)
         };
         let take_all = |left| publications.clone().try_fold(left, charge);
-        self.reserve.fetch_update(Ordering::Relaxed, Ordering::Relaxed, take_all).is_ok()
+        self.reserve.try_update(Ordering::Relaxed, Ordering::Relaxed, take_all).is_ok()
     }
 
     /// False while the disk is nearly full.

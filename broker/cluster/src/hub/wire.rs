@@ -128,7 +128,7 @@ impl PeerMessage {
 }
 
 fn encode(message: &impl Serialize) -> Option<Vec<u8>> {
-    postcard::to_allocvec(message).ok()
+    postcard::to_vec(message).ok()
 }
 
 fn decode<T: DeserializeOwned>(body: &[u8]) -> Option<T> {

@@ -75,7 +75,7 @@ async fn fetch_copies(
     batch: &[DamagedMessage],
 ) -> Option<Vec<MessageCopy>> {
     if let [DamagedMessage { address: MessageAddress::Chunk(stream, head), .. }] = batch {
-        let request = postcard::to_stdvec(&(stream, head)).ok()?;
+        let request = postcard::to_vec(&(stream, head)).ok()?;
         let body = links.request(peer, kind::COPIES, &request).await.ok()?;
         let chunk = Message::from_frame(QoS::AtMostOnce, false, Millis::NEVER, &body[..]);
         return Some(vec![if body.is_empty() {
@@ -85,7 +85,7 @@ async fn fetch_copies(
         }]);
     }
     let addresses = Vec::from_iter(batch.iter().map(|it| &it.address));
-    let request = postcard::to_stdvec(&(LIST_MARK, addresses)).ok()?;
+    let request = postcard::to_vec(&(LIST_MARK, addresses)).ok()?;
     decode_form("message copies", &links.request(peer, kind::COPIES, &request).await.ok()?).ok()
 }
 

@@ -122,7 +122,7 @@ impl Checkpoint {
         let mut file = lock(&self.0.file);
         let mut bytes = Vec::with_capacity(SECTOR_BYTES);
         bytes.extend([0; 4]);
-        self.get(|it| postcard::to_io(it, &mut bytes).map(drop)).map_err(io::Error::other)?;
+        self.get(|it| postcard::to_extend(it, &mut bytes)).map_err(io::Error::other)?;
         bytes.resize(bytes.len().next_multiple_of(SECTOR_BYTES), 0);
         let crc = crc32fast::hash(&bytes[4..]);
         bytes[..4].copy_from_slice(&crc.to_le_bytes());

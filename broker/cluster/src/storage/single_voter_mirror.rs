@@ -44,7 +44,7 @@ impl PendingCopy {
             Self::Whole(record) => record,
             Self::Summary { index, batch, last_id } => {
                 let summary = batch.decode().map(|(_, all)| EntrySummary::of(&all, last_id));
-                let payload = postcard::to_stdvec(&summary.unwrap_or_default());
+                let payload = postcard::to_vec(&summary.unwrap_or_default());
                 let payload = payload.unwrap_or_default().into();
                 LogRecord { group: GroupId::META, kind: RecordKind::Committed, index, payload }
             }

@@ -226,7 +226,7 @@ impl Command {
                 (KIND_RECORDS, body)
             }
             Self::Retain(change) => {
-                let body = postcard::to_stdvec(change).map_err(|e| failed(e.to_string()))?;
+                let body = postcard::to_vec(change).map_err(|e| failed(e.to_string()))?;
                 (KIND_RETAIN, body)
             }
             Self::Checksum => (KIND_CHECKSUM, Vec::new()),
@@ -241,10 +241,10 @@ impl Command {
                 (KIND_SESSIONS, body)
             }
             Self::MarkTime(mark) => {
-                (KIND_MARK_TIME, postcard::to_stdvec(mark).map_err(|e| failed(e.to_string()))?)
+                (KIND_MARK_TIME, postcard::to_vec(mark).map_err(|e| failed(e.to_string()))?)
             }
             Self::LogGap(gap) => {
-                (KIND_LOG_GAP, postcard::to_stdvec(gap).map_err(|e| failed(e.to_string()))?)
+                (KIND_LOG_GAP, postcard::to_vec(gap).map_err(|e| failed(e.to_string()))?)
             }
             Self::SetSecret(secret) => (KIND_SET_SECRET, secret.as_bytes().to_vec()),
             Self::RaiseFeatureLevel { level } => {

@@ -155,7 +155,7 @@ impl Block {
         drop(content);
         let positions: Vec<usize> = slots.referenced().collect();
         let held = slots.compacted(&positions);
-        let table = postcard::to_stdvec(&held.to_form()).map_err(io::Error::other)?;
+        let table = postcard::to_vec(&held.to_form()).map_err(io::Error::other)?;
         let table_bytes = (MESSAGE_HEADER_BYTES + table.len()) as u32;
         let mut bytes = Vec::with_capacity((table_bytes + held.end()) as usize);
         append(&Message::from_frame(QoS::AtMostOnce, false, Millis::NEVER, table), &mut bytes);

@@ -105,10 +105,9 @@ impl<'a> Sink<'a> {
 
     /// `[u32 length][the value as postcard]`.
     pub(crate) fn put_part<T: Serialize>(&mut self, value: &T) -> io::Result<()> {
-        let mut scratch = mem::take(&mut self.scratch);
-        scratch.clear();
-        scratch.extend_from_slice(&[0; 4]);
-        self.scratch = postcard::to_extend(value, scratch).map_err(io::Error::other)?;
+        self.scratch.clear();
+        self.scratch.extend_from_slice(&[0; 4]);
+        postcard::to_extend(value, &mut self.scratch).map_err(io::Error::other)?;
         let length = u32::try_from(self.scratch.len() - 4).map_err(io::Error::other)?;
         self.scratch[..4].copy_from_slice(&length.to_le_bytes());
         self.out.write_all(&self.scratch)

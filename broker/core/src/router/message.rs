@@ -105,7 +105,7 @@ impl Message {
 
     /// The same message with its author, if there is one. It must have none yet.
     pub(crate) fn with_author(self, author: Option<Author<'_>>) -> Self {
-        match author.and_then(|author| postcard::to_stdvec(&author).ok()) {
+        match author.and_then(|author| postcard::to_vec(&author).ok()) {
             Some(name) => Self { frame: [&self.frame, &name[..]].concat().into(), ..self },
             None => self,
         }
@@ -307,9 +307,9 @@ mod tests {
     fn the_message_encoding_is_stable() {
         let frame = vec![0x30, 3, 0, 1, b't'];
         let message = Message::from_frame(QoS::AtLeastOnce, true, Millis(7), &frame[..]);
-        let written = postcard::to_stdvec(&message).unwrap();
+        let written = postcard::to_vec(&message).unwrap();
         let fields = (QoS::AtLeastOnce, true, Millis(7), frame);
-        assert_eq!(written, postcard::to_stdvec(&fields).unwrap(), "the bytes one by one");
+        assert_eq!(written, postcard::to_vec(&fields).unwrap(), "the bytes one by one");
         assert_eq!(postcard::from_bytes::<Message>(&written).unwrap(), message);
     }
 }

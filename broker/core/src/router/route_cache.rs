@@ -76,13 +76,11 @@ const fn slot_index(hash: u64) -> usize {
 pub(crate) fn hash_topic(topic: &str) -> u64 {
     const FACTOR: u64 = 0x9E37_79B9_7F4A_7C15;
     let mut hash = topic.len() as u64;
-    let mut chunks = topic.as_bytes().chunks_exact(8);
-    for chunk in &mut chunks {
-        let word = u64::from_le_bytes(chunk.try_into().unwrap_or_default());
-        hash = (hash.rotate_left(5) ^ word).wrapping_mul(FACTOR);
+    let (words, rest) = topic.as_bytes().as_chunks();
+    for &word in words {
+        hash = (hash.rotate_left(5) ^ u64::from_le_bytes(word)).wrapping_mul(FACTOR);
     }
     // The remaining bytes, padded with zeros. A copy of them would cost a call and a stalled load.
-    let rest = chunks.remainder();
     let tail = match topic.as_bytes().last_chunk() {
         Some(last) => u64::from_le_bytes(*last).unbounded_shr(64 - 8 * rest.len() as u32),
         None => rest.iter().rev().fold(0, |word, byte| word << 8 | u64::from(*byte)),

@@ -136,18 +136,16 @@ impl SessionBatch {
     /// Encodes the header. Returns `None` on failure, which never occurs in practice.
     pub(crate) fn header(&self) -> Option<Vec<u8>> {
         let header = Header { origin: self.origin, now: self.now, limits: self.limits };
-        let mut bytes = postcard::to_extend(&header, Vec::with_capacity(128)).ok()?;
+        let mut bytes = Vec::with_capacity(128);
+        postcard::to_extend(&header, &mut bytes).ok()?;
         bytes.extend(self.limits.refuses.then_some(REFUSES));
         bytes.extend(STRATEGIES.iter().find(|it| it.1 == self.limits.strategy).map(|it| it.0));
-        match self.limits.payload_bytes {
-            Some(used) => {
-                let SessionLimits { messages_total_max, expiry_max_seconds, .. } = self.limits;
-                let measured =
-                    (MEASURED, messages_total_max, expiry_max_seconds, used, &self.teams);
-                postcard::to_extend(&measured, bytes).ok()
-            }
-            None => Some(bytes),
+        if let Some(used) = self.limits.payload_bytes {
+            let SessionLimits { messages_total_max, expiry_max_seconds, .. } = self.limits;
+            let measured = (MEASURED, messages_total_max, expiry_max_seconds, used, &self.teams);
+            postcard::to_extend(&measured, &mut bytes).ok()?;
         }
+        Some(bytes)
     }
 
     /// Decodes the header. The operations are decoded when applied.

@@ -410,12 +410,6 @@ impl Operation<'_> {
     /// Appends the encoded operation. Returns false on failure, which never occurs in practice.
     #[must_use]
     pub fn encode(&self, out: &mut Vec<u8>) -> bool {
-        match postcard::to_extend(self, std::mem::take(out)) {
-            Ok(encoded) => {
-                *out = encoded;
-                true
-            }
-            Err(_) => false,
-        }
+        postcard::to_extend(self, out).is_ok()
     }
 }

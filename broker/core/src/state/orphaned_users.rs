@@ -74,7 +74,7 @@ pub(crate) fn credential_digest(user: &Client) -> Option<Digest> {
     let password = user.password.as_ref().map(|it| it.as_str());
     let scram = user.scram.as_ref().map(|it| it.as_str());
     let all = (password, scram, user.certificate, user.certificates_since, &user.pinned_key);
-    Some(Digest::of(&postcard::to_stdvec(&all).ok()?))
+    Some(Digest::of(&postcard::to_vec(&all).ok()?))
 }
 
 /// The username and the digest of the credentials that a record declares.

@@ -88,7 +88,7 @@ impl MemoryBudget {
     pub(super) fn charge(&self, charge: &mut CacheCharge, bytes: usize) -> bool {
         let more = bytes.saturating_sub(charge.bytes);
         let add = |total: usize| Some(total + more).filter(|total| *total <= self.cache_bytes());
-        let fits = more == 0 || self.cached.fetch_update(Relaxed, Relaxed, add).is_ok();
+        let fits = more == 0 || self.cached.try_update(Relaxed, Relaxed, add).is_ok();
         if fits {
             charge.bytes += more;
         }

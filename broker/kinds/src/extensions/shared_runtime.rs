@@ -148,7 +148,7 @@ impl HostEnv for Platform {
         let now = millis.saturating_mul(1_000_000).saturating_add(nanos);
         // While drift is corrected, a millisecond repeats.
         let later = |last: u64| if last / 1_000_000 == millis { last.max(now) } else { now };
-        let last = self.last_ns.fetch_update(Relaxed, Relaxed, |last| Some(later(last)));
+        let last = self.last_ns.try_update(Relaxed, Relaxed, |last| Some(later(last)));
         last.map_or(now, later)
     }
 

@@ -37,7 +37,7 @@ const MARK: &[u8] = b"\xEF\xBB\xBF";
 /// Concatenated files have one mark each.
 pub fn to_ascii(bytes: Zeroizing<Vec<u8>>) -> Zeroizing<Vec<u8>> {
     let decode = |read: fn([u8; 2]) -> u16| {
-        let units = bytes[2..].chunks_exact(2).map(|unit| read([unit[0], unit[1]]));
+        let units = bytes[2..].as_chunks().0.iter().copied().map(read);
         let units = units.filter(|unit| *unit != 0xFEFF);
         Zeroizing::new(units.map(|unit| u8::try_from(unit).unwrap_or(b'?')).collect())
     };

@@ -49,6 +49,10 @@ pub fn provider() -> Arc<CryptoProvider> {
 }
 
 pub(crate) static PROVIDER: LazyLock<Arc<CryptoProvider>> = LazyLock::new(|| {
+    #[expect(
+        deprecated,
+        reason = "ring lacks post-quantum key exchange, but aws-lc is a much larger build"
+    )]
     let mut provider = crypto::ring::default_provider();
     let known = &mut provider.signature_verification_algorithms;
     let others: [Algorithm; 2] = [&P521_SHA256, &P521_SHA384];

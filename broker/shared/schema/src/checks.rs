@@ -23,7 +23,7 @@ use crate::{
 #[derive(Clone, Debug)]
 pub struct Checks {
     pub(crate) schemas: Schemas,
-    pub(crate) positions: SmallVec<[usize; 2]>,
+    pub(crate) positions: SmallVec<usize, 2>,
 }
 
 /// The parts of a message that validation needs.
@@ -45,7 +45,7 @@ pub struct CheckResults<'a> {
     schemas: &'a Schemas,
     meter: Meter,
     initial_steps: usize,
-    passed: SmallVec<[Passed; 2]>,
+    passed: SmallVec<Passed, 2>,
     failures: Vec<Failure>,
     /// Additional topics on which to retain the message.
     retain_topics: Vec<String>,

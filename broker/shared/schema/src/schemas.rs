@@ -91,8 +91,8 @@ impl Schemas {
 
     /// The positions of the schemas of a topic, in order.
     #[inline]
-    pub(crate) fn positions_for_topic(&self, topic: &str) -> SmallVec<[usize; 2]> {
-        let mut positions = SmallVec::<[usize; 2]>::new();
+    pub(crate) fn positions_for_topic(&self, topic: &str) -> SmallVec<usize, 2> {
+        let mut positions = SmallVec::<usize, 2>::new();
         self.0.filters.for_each_match(topic, |position| positions.push(*position));
         if positions.len() > 1 {
             positions.sort_unstable();

@@ -31,7 +31,7 @@ type Version = &'static SupportedProtocolVersion;
 
 impl Trusted for Ca {
     fn client(&self, version: Version, shows: Option<&Leaf>) -> Arc<ClientConfig> {
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let provider = test_kit::certificates::provider();
         let builder = ClientConfig::builder_with_details(provider, Arc::new(Clock::default()));
         let builder = builder.with_protocol_versions(&[version]).unwrap();
         let builder = builder.with_root_certificates(roots(self.pem.as_bytes()).unwrap());

@@ -141,7 +141,7 @@ fn a_device_resumes_at_each_of_three_brokers_and_after_a_restart_under_its_own_n
     let mut brokers = Broker::cluster(3);
     let pki = Arc::clone(&brokers[0].pki);
     let devices = [&TLS12, &TLS13].map(|version| {
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let provider = test_kit::certificates::provider();
         let roots = test_kit::certificates::roots(pki.root_pem().as_bytes()).unwrap();
         let builder = ClientConfig::builder_with_provider(provider);
         let builder = builder.with_protocol_versions(&[version]).unwrap();

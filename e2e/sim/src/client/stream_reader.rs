@@ -43,7 +43,7 @@ impl Replayer {
     }
 
     async fn run(mut self, only: Option<usize>, numbers: Numbers) {
-        for visit in 0.. {
+        for visit in 0..usize::MAX {
             sleep(self.random.millis(1, 300)).await;
             let Self { cluster, identity, random, .. } = &mut self;
             let place = only.unwrap_or(random.place(cluster.size()));

@@ -147,7 +147,7 @@ impl<N: Network> Run<'_, N> {
         }
         self.network.send(connection, self.encode(index)?);
         self.clients[client].connection =
-            Some(connection).filter(|_| !matches!(action, Action::Disconnect | Action::Close));
+            (!matches!(action, Action::Disconnect | Action::Close)).then_some(connection);
         (self.next_step, self.quiet_ticks) = (index + 1, 0);
         if N::IS_MOSQUITTO && matches!(action, Action::Publish(it) if it.qos == QoS::ExactlyOnce) {
             self.expect("PUBCOMP", |it| it.last_completed == Some(index)).await?;

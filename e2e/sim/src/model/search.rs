@@ -123,8 +123,8 @@ impl Round<'_> {
             |first, second| self.seen.published.get(&first).is_some_and(|it| *it <= second);
         let value = |step: usize| match self.script.0[step].action {
             Action::Publish(message) | Action::Connect { will: Some(message), .. } => {
-                Some(Delivery { step, message })
-                    .filter(|_| message.retain && message.topic == self.topic)
+                (message.retain && message.topic == self.topic)
+                    .then_some(Delivery { step, message })
             }
             _ => None,
         };

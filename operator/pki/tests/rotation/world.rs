@@ -16,6 +16,7 @@ use rustls::client::danger::ServerCertVerifier as _;
 use rustls::server::WebPkiClientVerifier;
 use rustls_pki_types::pem::PemObject as _;
 use rustls_pki_types::{CertificateDer, ServerName, UnixTime};
+use test_kit::certificates::provider;
 
 pub(crate) const DAY: SignedDuration = SignedDuration::from_hours(24);
 const LIFETIME: Duration = Duration::from_hours(90 * 24);
@@ -301,10 +302,6 @@ impl World {
     pub(crate) fn is_verified_by(&self, roots: &str) -> bool {
         self.accepts_server(roots.as_bytes(), &self.loaded[0]["server"]["tls.crt"])
     }
-}
-
-fn provider() -> Arc<rustls::crypto::CryptoProvider> {
-    Arc::new(rustls::crypto::ring::default_provider())
 }
 
 fn certificates(pem: &[u8]) -> Vec<CertificateDer<'static>> {

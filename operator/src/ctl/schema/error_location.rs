@@ -39,9 +39,11 @@ impl<'a> Outline<'a> {
         for (event, span) in Parser::new_from_str(text).map_while(Result::ok) {
             let start = (span.start.line(), span.start.col() + 1);
             let scalar = match &event {
-                Event::Scalar(text, ..) => Some(text.to_string()),
-                Event::Alias(_) | Event::SequenceStart(..) | Event::MappingStart(..) => None,
-                Event::SequenceEnd | Event::MappingEnd => {
+                Event::Scalar { value: text, .. } => Some(text.to_string()),
+                Event::Alias { .. } | Event::SequenceStart { .. } | Event::MappingStart { .. } => {
+                    None
+                }
+                Event::SequenceEnd { .. } | Event::MappingEnd { .. } => {
                     open.pop();
                     continue;
                 }
@@ -62,8 +64,12 @@ impl<'a> Outline<'a> {
                 None => break,
             };
             match event {
-                Event::SequenceStart(..) => open.push(Open::List { path: path.clone(), length: 0 }),
-                Event::MappingStart(..) => open.push(Open::Map { path: path.clone(), key: None }),
+                Event::SequenceStart { .. } => {
+                    open.push(Open::List { path: path.clone(), length: 0 })
+                }
+                Event::MappingStart { .. } => {
+                    open.push(Open::Map { path: path.clone(), key: None })
+                }
                 _ => {}
             }
             if !path.is_empty() {

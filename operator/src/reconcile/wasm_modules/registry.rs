@@ -82,7 +82,7 @@ async fn pull_as(image: &Image, login: &RegistryAuth, proxy: &Proxy) -> Result<V
 
 /// The library reads the system's CAs although it does not use them here, and panics if there are none.
 async fn client(proxy: &str) -> Result<Client, Problem> {
-    let _ = rustls::crypto::ring::default_provider().install_default();
+    let _ = (*broker_certificates::provider()).clone().install_default();
     let config = ClientConfig {
         protocol: ClientProtocol::Http,
         http_proxy: Some(format!("http://{proxy}")),

@@ -13,7 +13,6 @@ mod layout_test;
 use std::io;
 
 use bytes::Bytes;
-use postcard::ser_flavors::Size;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -44,11 +43,11 @@ pub(super) fn decode<T: Layout>(what: &str, bytes: &[u8]) -> io::Result<T> {
 /// Encodes a directly serialisable type.
 pub(super) fn encode_form<T: Serialize>(form: &T) -> io::Result<Bytes> {
     // Size the buffer first, because growing it would copy all entries again.
-    let length =
-        postcard::serialize_with_flavor(form, Size::default()).map_err(io::Error::other)?;
+    let length = postcard::serialized_size(form).map_err(io::Error::other)?;
     let mut bytes = Vec::with_capacity(1 + length);
     bytes.push(VERSION);
-    postcard::to_io(form, bytes).map(Bytes::from).map_err(io::Error::other)
+    postcard::to_extend(form, &mut bytes).map_err(io::Error::other)?;
+    Ok(bytes.into())
 }
 
 /// Decodes a directly serialisable type, ignoring trailing bytes.

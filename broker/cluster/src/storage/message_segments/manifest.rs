@@ -153,12 +153,12 @@ impl Segments {
             let bytes = listing.segments.entry(segment).or_default();
             *bytes = extent.end.max(*bytes);
             listing.blocks.push((segment, extent.start));
-            tables = postcard::to_extend(&slots, tables).map_err(io::Error::other)?;
+            postcard::to_extend(&slots, &mut tables).map_err(io::Error::other)?;
         }
         listing.tainted.extend(listing.segments.keys().filter(|id| table.row(**id).is_tainted));
         let kept = listing.segments.keys().map(|id| Arc::clone(&table.row(*id).segment)).collect();
         drop(table);
-        let listing = postcard::to_stdvec(&listing).map_err(io::Error::other)?;
+        let listing = postcard::to_vec(&listing).map_err(io::Error::other)?;
         out.write_all(&listing)?;
         out.write_all(&tables)?;
         out.write_all(&((listing.len() + tables.len()) as u64).to_le_bytes())?;

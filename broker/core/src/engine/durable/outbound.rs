@@ -156,13 +156,8 @@ impl Proposals<'_> {
         }
         let dup = session.durable.as_ref().is_some_and(|view| seq <= view.sent_to);
         if message.expires_at() <= now && !dup {
-            self.deliveries().record_loss(
-                now,
-                slot,
-                LossReason::Expired,
-                Lost::Stored(&message),
-                "",
-            );
+            let lost = Lost::Stored(&message);
+            self.deliveries().record_loss(now, slot, LossReason::Expired, lost, "");
             self.complete_seq(slot, seq);
             return None;
         }
@@ -177,11 +172,13 @@ impl Proposals<'_> {
             Some((_, text)) => {
                 self.should_send_for_reader(now, (slot, text), &message, packet_id, dup)
             }
-            None => Some(session.may_deliver_queued(message.topic(), qos)).filter(|_| {
-                dup || !message.retain()
+            None => {
+                let is_current = dup
+                    || !message.retain()
                     || share.is_some()
-                    || !session.is_copy_superseded(seq, &message, retain)
-            }),
+                    || !session.is_copy_superseded(seq, &message, retain);
+                is_current.then(|| session.may_deliver_queued(message.topic(), qos))
+            }
         };
 
         let response = match may_take {

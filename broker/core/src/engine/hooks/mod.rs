@@ -94,7 +94,7 @@ impl Engine {
         id: ConnectionId,
     ) -> Option<(ConnectionInfo<'_>, Option<&mut Memory>)> {
         self.connections.get(id).filter(|connection| !connection.is_closing())?;
-        let slot = Some(slot_of(id)).filter(|_| self.connections.is_hook_enabled(|it| it.memory));
+        let slot = self.connections.is_hook_enabled(|it| it.memory).then(|| slot_of(id));
         Some((
             self.connections.connection_info(slot_of(id))?,
             self.validation.hooks_and_state(slot).1,
@@ -163,7 +163,7 @@ impl Validation<'_> {
             is_shared: matches!(subject, HookEvent::Deliver(_))
                 && self.connections.is_attempt_shared(slot),
         };
-        let remembered = Some(slot).filter(|_| self.connections.is_hook_enabled(|it| it.memory));
+        let remembered = self.connections.is_hook_enabled(|it| it.memory).then_some(slot);
         let (Some(hooks), memory) = self.validation.hooks_and_state(remembered) else {
             return Some(HookResult::Pass);
         };

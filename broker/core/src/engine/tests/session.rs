@@ -114,7 +114,7 @@ fn a_handover_transfers_the_complete_session_state() {
         (0, 0)
     );
     assert_eq!(state.inbound_qos2, [PacketId::new(77).unwrap()]);
-    let bytes = postcard::to_stdvec(&state).unwrap();
+    let bytes = postcard::to_vec(&state).unwrap();
     let state: Box<SessionState> = postcard::from_bytes(&bytes).unwrap();
 
     let mut there = Rig::new();

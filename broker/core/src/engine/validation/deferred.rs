@@ -168,7 +168,7 @@ impl Engine {
                 let why = || decision.describe(publish.topic).to_string();
                 self.outputs()
                     .tap(|tap| tap.trace_validated(source, publish, TraceVerdict::None, why));
-                let author = Some(author).filter(|_| validated.topic == publish.topic);
+                let author = (validated.topic == publish.topic).then_some(author);
                 self.publish_validated(now, &validated, publisher, source, author);
             }
             MessageAction::Retry

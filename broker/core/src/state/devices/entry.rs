@@ -120,9 +120,11 @@ impl Entry<'_> {
     }
 
     pub(super) fn pack(&self) -> Packed {
-        let mut bytes = postcard::to_extend(self, Vec::with_capacity(128)).unwrap_or_default();
+        let mut bytes = Vec::with_capacity(128);
+        // Writing to a vector can't fail.
+        let _ = postcard::to_extend(self, &mut bytes);
         if self.activity != Activity::default() {
-            bytes = postcard::to_extend(&self.activity, bytes).unwrap_or_default();
+            let _ = postcard::to_extend(&self.activity, &mut bytes);
         }
         Packed(bytes.into())
     }

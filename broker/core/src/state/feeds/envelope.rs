@@ -11,8 +11,9 @@ use crate::state::MessageForm;
 
 /// Returns `None` if the stamp cannot be encoded, which never occurs in practice.
 pub(crate) fn encode_envelope(stamp: &Stamp, message: MessageForm<'_>) -> Option<Message> {
-    let stamp = postcard::to_extend(stamp, Vec::with_capacity(128)).ok()?;
-    Some(message.prefixed_message(&stamp))
+    let mut prefix = Vec::with_capacity(128);
+    postcard::to_extend(stamp, &mut prefix).ok()?;
+    Some(message.prefixed_message(&prefix))
 }
 
 /// Decodes the output of [`encode_envelope`], reading it from disk if necessary.

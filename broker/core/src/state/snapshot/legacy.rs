@@ -107,7 +107,7 @@ mod tests {
         let behind = 4 + u32::from_le_bytes(bytes[..4].try_into().unwrap()) as usize;
         assert_eq!(bytes[behind..behind + 8], 2u64.to_le_bytes());
         let first = crate::state::testing::message("t/x", "one", QoS::ExactlyOnce);
-        let first = postcard::to_stdvec(&first).unwrap();
+        let first = postcard::to_vec(&first).unwrap();
         assert_eq!(bytes[behind + 12..behind + 12 + first.len()], first);
 
         let mut bytes = Bytes::from(bytes);

@@ -47,7 +47,7 @@ impl<'a> StreamChunks<'a> {
         let key =
             (&*self.stream.name, self.stream.head.incarnation, self.chunks[index].head, has_body);
         // Encoding into memory does not fail.
-        postcard::to_stdvec(&key).unwrap_or_default()
+        postcard::to_vec(&key).unwrap_or_default()
     }
 
     /// Writes a chunk as a full snapshot does. Returns its key, which changes if it is found lost.

@@ -8,7 +8,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::{Buf, BufMut};
-use postcard::experimental::serialized_size;
+use postcard::serialized_size;
 
 use super::Item;
 use crate::feed::Stamp;
@@ -154,9 +154,9 @@ impl OpenRecords {
         self.records.put_u64_le(id);
         self.records.put_u64_le(node.0);
         // Writing to a vector can't fail.
-        let _ = postcard::to_io(&terms(message), &mut self.records);
+        let _ = postcard::to_extend(&terms(message), &mut self.records);
         self.records.put_slice(message.frame);
-        let _ = postcard::to_io(stamp, &mut self.records);
+        let _ = postcard::to_extend(stamp, &mut self.records);
         self.end_record();
     }
 

@@ -22,10 +22,9 @@ struct Key {
 
 impl KeySet {
     pub(super) fn from_secret(secret: &[u8]) -> Result<Self> {
-        if secret.is_empty() {
-            return Err(Failure::Source("the shared secret is empty".into()));
-        }
-        Self::new([Key::without_id(DecodingKey::from_secret(secret))])
+        let key = DecodingKey::from_secret(secret)
+            .map_err(|_| Failure::Source("the shared secret is empty".into()))?;
+        Self::new([Key::without_id(key)])
     }
 
     /// Parses a JSON Web Key Set, a single JWK, or PEM, keeping only public signing keys.

@@ -181,14 +181,12 @@ const fn fold(a: u64, b: u64) -> u64 {
 #[inline]
 fn hash_bytes(bytes: &[u8], seed: u64) -> u32 {
     let mut state = seed ^ (bytes.len() as u64).wrapping_mul(MULTIPLIERS[0]);
-    let mut chunks = bytes.chunks_exact(8);
-    for chunk in &mut chunks {
-        let mut word = [0; 8];
-        word.copy_from_slice(chunk);
+    let (words, rest) = bytes.as_chunks();
+    for &word in words {
         state = fold(state ^ u64::from_le_bytes(word), MULTIPLIERS[1]);
     }
     let mut tail = 0;
-    for &byte in chunks.remainder() {
+    for &byte in rest {
         tail = tail << 8 | u64::from(byte);
     }
     let hash = fold(state ^ tail, MULTIPLIERS[0]);

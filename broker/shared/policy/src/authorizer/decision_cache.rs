@@ -90,11 +90,11 @@ fn slot_index(
     if let Some(identity) = identity {
         hash = mix(hash, identity.client_id.as_ptr().addr() as u64);
     }
-    let mut words = topic.as_bytes().chunks_exact(8);
-    for word in &mut words {
-        hash = mix(hash, word.try_into().map_or(0, u64::from_le_bytes));
+    let (words, rest) = topic.as_bytes().as_chunks();
+    for &word in words {
+        hash = mix(hash, u64::from_le_bytes(word));
     }
-    for byte in words.remainder() {
+    for byte in rest {
         hash = mix(hash, u64::from(*byte));
     }
     // The product's high bits are the best mixed.

@@ -106,13 +106,13 @@ impl Document {
         // YAML does not accept JSON's tabs and surrogate escapes.
         let text = self.text.replace('\t', " ").replace("\\ud", "\\u0").replace("\\uD", "\\u0");
         let mut events = Parser::new_from_str(&text).map_while(Result::ok).filter(|(event, _)| {
-            nesting(event) != 0 || matches!(event, Event::Scalar(..) | Event::Alias(..))
+            nesting(event) != 0 || matches!(event, Event::Scalar { .. } | Event::Alias { .. })
         });
         let (mut event, mut span) = events.next()?;
         for segment in path {
             let is_map = match event {
-                Event::MappingStart(..) => true,
-                Event::SequenceStart(..) => false,
+                Event::MappingStart { .. } => true,
+                Event::SequenceStart { .. } => false,
                 _ => break,
             };
             let (mut depth, mut index, mut is_next) = (0, 0_usize, false);
@@ -124,7 +124,7 @@ impl Document {
                 }
                 let is_it = if is_map { is_next } else { segment.parse() == Ok(index) };
                 is_next = index % 2 == 0
-                    && matches!(event, Event::Scalar(name, ..) if name == segment.as_str());
+                    && matches!(event, Event::Scalar { value: name, .. } if name == segment.as_str());
                 index += 1;
                 is_it
             });
@@ -137,8 +137,8 @@ impl Document {
 
 const fn nesting(event: &Event<'_>) -> i32 {
     match event {
-        Event::MappingStart(..) | Event::SequenceStart(..) => 1,
-        Event::MappingEnd | Event::SequenceEnd => -1,
+        Event::MappingStart { .. } | Event::SequenceStart { .. } => 1,
+        Event::MappingEnd { .. } | Event::SequenceEnd { .. } => -1,
         _ => 0,
     }
 }
