@@ -16,45 +16,13 @@ if [ "${1:-}" = --if-built ]; then
 	exit
 fi
 
-# dependencies KINDS: the workspace's direct dependencies from the registry with their resolved features, as lines of a manifest.
-dependencies() {
-	"$cargo" tree --quiet --locked --workspace --depth 1 --no-dedupe --color never --charset ascii --format '{p} <{f}>' |
-		awk -v kinds="$1" '
-			/^[a-z]/ { kind = "normal" }
-			/^\[/ { kind = $0 }
-			# Two versions of mimalloc cannot be linked in one workspace.
-			/^.-- / && !/ \(\// && $2 != "mimalloc" && kind ~ kinds {
-				alias = $2 "-" $3; gsub(/[.+]/, "-", alias)
-				version = substr($3, 2); sub(/\+.*/, "", version)
-				features = $NF; gsub(/[<>]/, "", features); gsub(/[^,]+/, "\"&\"", features)
-				if (!seen[alias]++) printf "%s = { package = \"%s\", version = \"=%s\", default-features = false, features = [%s] }\n", alias, $2, version, features
-			}'
-}
-
-# Gives the old tree today's dependency versions, features and profile, so that it reuses the libraries of `make test`.
-share_dependencies() {
-	sed -n '/^\[profile\.dev\]/,/^$/p' Cargo.toml >"$tree/profile.toml"
-	mkdir -p "$tree/shared/src"
-	touch "$tree/shared/src/lib.rs"
-	{
-		printf '[package]\nname = "shared"\nedition = "2024"\n[dependencies]\n'
-		dependencies 'normal|dev'
-		echo '[build-dependencies]'
-		dependencies build
-	} >"$tree/shared/Cargo.toml"
-	git show "$commit:Cargo.toml" | sed 's/^members = \[/&"shared",/' >"$tree/Cargo.toml"
-	cp Cargo.lock "$tree"
-	(cd "$tree" && "$cargo" update --quiet --workspace) && return
-	echo "== $commit can't use today's dependencies, so its own are built" >&2
-	git archive "$commit" Cargo.toml Cargo.lock | tar -x -C "$tree"
-}
-
 commit=$(commit_of "${1:-$(previous_version)}")
 programs=$cache/previous/$commit
 check_out "$commit"
 if [ ! -d "$programs" ]; then
 	echo "== building the binaries of $commit" >&2
-	share_dependencies
+	# Today's profile builds faster, and shares the libraries whose version has not changed.
+	sed -n '/^\[profile\.dev\]/,/^$/p' Cargo.toml >"$tree/profile.toml"
 	# No test opens the old console.
 	mkdir "$tree/page" && touch "$tree/page/index.html"
 	DUNLIN_CONSOLE_DIR=$tree/page CARGO_INCREMENTAL=0 \
