@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 use test_kit::{Launcher, free_address};
 use test_servers::{Pki, hash};
 
-use crate::support::client::{Client, PUBLISH, publish_qos1};
+use crate::support::client::{Client, PUBLISH, publish_qos1, subscribe_to};
 use crate::support::process::binary;
 
 const GUIDE: &str = include_str!("../../../docs/guides/edge.md");
@@ -71,8 +71,9 @@ fn bridge_through_an_outage_and_a_crash(arguments: &str) {
     assert!(backend.expect(PUBLISH).body.ends_with(b"21.5"));
 
     let mut pump = Client::plain(site.address).log_in("pump-17");
-    pump.subscribe(between(GUIDE, "-t '", "'"), 0);
-    while !pump.expect(PUBLISH).body.ends_with(b"1") {}
+    // The state can change before the SUBACK, and its message may then arrive first.
+    pump.send(&subscribe_to(between(GUIDE, "-t '", "'"), 0));
+    while !pump.receive().expect("an open connection").body.ends_with(b"1") {}
     pump = Client::plain(site.address).log_in("pump-17");
     pump.subscribe("commands/pump-17", 0);
     backend.send(&publish_qos1("plant-7/commands/pump-17", b"stop", true));

@@ -8,7 +8,7 @@ use serde_json::Value;
 use super::{Interface, Item, entries, list};
 
 /// The format is unstable, and a renamed key would silently hide changes.
-const FORMAT_VERSION: u64 = 57;
+const FORMAT_VERSION: u64 = 61;
 
 /// Keys that describe an item's members, or that callers don't depend on.
 const NO_SIGNATURE: [&str; 8] = [

@@ -105,7 +105,8 @@ mod tests {
 
     fn headers(lines: &str) -> HeaderMap {
         let pairs = lines.split(", ").filter_map(|line| line.split_once(": "));
-        pairs.map(|(name, it)| (name.parse::<HeaderName>().unwrap(), it.parse().unwrap())).collect()
+        let value = |text: &str| HeaderValue::from_bytes(text.as_bytes()).unwrap();
+        pairs.map(|(name, it)| (name.parse::<HeaderName>().unwrap(), value(it))).collect()
     }
 
     #[test]

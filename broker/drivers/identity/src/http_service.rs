@@ -8,7 +8,7 @@ use broker_policy::Action;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use http::header::{AUTHORIZATION, CONTENT_TYPE};
-use http::{HeaderName, Request, StatusCode};
+use http::{HeaderName, HeaderValue, Request, StatusCode};
 use serde_json::Value;
 use url::form_urlencoded;
 
@@ -120,7 +120,7 @@ impl Service {
         let mut request = self.request(fields).await?;
         if let Some(token) = user.token {
             // A client must not be able to cause a provider failure.
-            let Ok(value) = format!("Bearer {token}").parse() else {
+            let Ok(value) = HeaderValue::from_bytes(format!("Bearer {token}").as_bytes()) else {
                 return Ok(ProviderResponse::NotMine);
             };
             request.headers_mut().insert(AUTHORIZATION, value);
@@ -149,12 +149,11 @@ impl Service {
         if let Some(token) =
             secret_files::read_optional_secret(self.config.bearer_token.as_ref()).await?
         {
-            request.headers_mut().insert(AUTHORIZATION, format!("Bearer {}", *token).parse()?);
+            let value = HeaderValue::from_bytes(format!("Bearer {}", *token).as_bytes())?;
+            request.headers_mut().insert(AUTHORIZATION, value);
         }
         for (name, value) in &self.config.headers {
-            let value = secret_files::read_secret(value)
-                .await?
-                .parse()
+            let value = HeaderValue::from_bytes(secret_files::read_secret(value).await?.as_bytes())
                 .map_err(|e| Failure::from(e).context(name))?;
             request.headers_mut().insert(name.parse::<HeaderName>()?, value);
         }

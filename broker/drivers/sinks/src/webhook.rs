@@ -70,7 +70,7 @@ impl Webhook {
             secrets.extend([login, password.to_string()]);
         }
         if let Some(token) = read_optional_secret(bearer_token.as_ref()).await? {
-            let value = format!("Bearer {}", *token).parse();
+            let value = HeaderValue::from_bytes(format!("Bearer {}", *token).as_bytes());
             headers.insert(
                 AUTHORIZATION,
                 value.map_err(|e| Failure::from(e).context("the bearer token"))?,
@@ -79,7 +79,8 @@ impl Webhook {
         }
         for (name, value) in &self.config.headers {
             let text = read_secret(value).await?;
-            let value = text.parse().map_err(|e| Failure::from(e).context(name))?;
+            let value = HeaderValue::from_bytes(text.as_bytes())
+                .map_err(|e| Failure::from(e).context(name))?;
             // The credential may follow a scheme, such as `Token`.
             secrets.extend(text.rsplit(' ').next().map(str::to_owned));
             headers.insert(name.parse::<HeaderName>()?, value);

@@ -99,7 +99,7 @@ impl Request {
             if [HOST, CONTENT_LENGTH, TRANSFER_ENCODING, CONNECTION, UPGRADE].contains(&name) {
                 return Err(format!("the broker sets the header {name}: omit it"));
             }
-            headers.append(name, HeaderValue::try_from(value).map_err(|_| invalid())?);
+            headers.append(name, HeaderValue::from_bytes(value.as_bytes()).map_err(|_| invalid())?);
         }
         Ok(Self { server, method, url, headers, body: body.to_vec(), redirects: 0 })
     }

@@ -60,7 +60,8 @@ pub(super) fn render(
         let is_trimmed = |value: &str| value.trim().to_owned();
         let is_intact = text.len() <= LINE_BYTES_MAX
             && text == values.render_text(template.trim(), is_trimmed)?;
-        let Some(value) = HeaderValue::from_str(&text).ok().filter(|_| is_intact) else {
+        let Some(value) = HeaderValue::from_bytes(text.as_bytes()).ok().filter(|_| is_intact)
+        else {
             return Ok(None);
         };
         request.headers_mut().insert(name.parse::<HeaderName>()?, value);

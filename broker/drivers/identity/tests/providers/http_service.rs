@@ -60,14 +60,14 @@ async fn a_request_carries_the_credentials_as_values() {
         (HttpRequest::Json, r#"{"clientid":"c1","password":"ü\n","username":"a\"&b=c"}"#),
         (HttpRequest::Form, "username=a%22%26b%3Dc&password=%C3%BC%0A&clientid=c1"),
     ] {
-        let headers = [("X-Key".into(), "k".into())].into();
+        let headers = [("X-Key".into(), "ké".into())].into();
         let config =
-            HttpSource { request, headers, bearer_token: Some("t".into()), ..source(&web) };
+            HttpSource { request, headers, bearer_token: Some("té".into()), ..source(&web) };
         let user = identity(&driver!(http, config), "a\"&b=c", Some("ü\n")).await;
         assert_eq!(user.expires_at, Some(4_000_000_000));
         let seen = requests.recv().unwrap();
         assert_eq!([&seen.path, &seen.body], ["/login?v=1", body]);
-        assert_eq!([&seen.headers["authorization"], &seen.headers["x-key"]], ["Bearer t", "k"]);
+        assert_eq!([&seen.headers["authorization"], &seen.headers["x-key"]], ["Bearer té", "ké"]);
     }
 }
 

@@ -92,13 +92,14 @@ async fn the_http_status_decides_the_outcome_and_no_request_overtakes_a_pending_
 async fn a_request_has_the_joined_url_its_key_and_the_current_token() {
     let file = tempfile::NamedTempFile::new().unwrap();
     let bearer_token = Some(Secret::File { file: file.path().into() });
-    let (_web, seen, sink) = start(HttpSink { bearer_token, ..HttpSink::default() });
+    let headers = [("X-Site".into(), "Köln".into())].into();
+    let (_web, seen, sink) = start(HttpSink { bearer_token, headers, ..HttpSink::default() });
     let request = &Request::Http(HttpRequest {
         method: HttpMethod::Put,
         path: "/a%2Fb?c=2".into(),
         ..call("x")
     });
-    for (token, row, key) in [("old", 0, "7.a"), ("new", 2, "7-2.a")] {
+    for (token, row, key) in [("old", 0, "7.a"), ("néw", 2, "7-2.a")] {
         std::fs::write(&file, token).unwrap();
         assert_outcomes(
             &sink.write(&[Item { id: 7, row, action: "a", request }], false).await,
@@ -106,9 +107,9 @@ async fn a_request_has_the_joined_url_its_key_and_the_current_token() {
         );
         let (got, _) = seen.lock().unwrap().remove(0);
         assert_eq!([got.method, got.path], ["PUT", "/in/a%2Fb?key=1&c=2"]);
-        let headers = ["authorization", "idempotency-key", "content-type"]
+        let headers = ["authorization", "idempotency-key", "content-type", "x-site"]
             .map(|name| got.headers[name].as_str());
-        assert_eq!(headers, [&format!("Bearer {token}"), key, "text/plain"]);
+        assert_eq!(headers, [&format!("Bearer {token}"), key, "text/plain", "Köln"]);
     }
 }
 

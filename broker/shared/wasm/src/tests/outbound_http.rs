@@ -53,6 +53,9 @@ fn a_request_leaves_only_if_it_is_valid_and_its_server_is_listed() {
             "{url}"
         );
     }
+    let non_ascii =
+        r"(call $http 'GET' 'https://login.example' '\01\00\00\00a\02\00\00\00\c3\a9' '')";
+    assert_eq!(exchange(non_ascii, &[]).0, "200 text");
     let long_body = format!("'POST' 'https://login.example' '' {}", zeros(BODY_BYTES_MAX + 1));
     let long_head = format!("'GET' 'https://login.example' {} ''", zeros(16 << 10));
     for (arguments, said) in [

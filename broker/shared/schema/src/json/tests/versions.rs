@@ -46,7 +46,8 @@ fn a_new_optional_field_and_an_unknown_effect_are_warnings() {
         {type: object, properties: {h: {type: number}}} | type: object | perhaps: only one of the versions declares the optional field h
         {items: {$ref: '#/$defs/a'}, $defs: {a: {properties: {h: {type: number}}}}} | items: {} | perhaps: only one of the versions declares the optional field [0].h
         anyOf: [{type: 'null'}, {type: object, properties: {h: {type: number}}}] | anyOf: [{type: 'null'}, {type: object}] | perhaps: only one of the versions declares the optional field h
-        {type: string, pattern: '^[a-z]+[0-9]*$'} | {type: string, pattern: '^[a-c]+[0-9]$'} | perhaps: the payload has `pattern: "^[a-z]+[0-9]*$"` in one version and `pattern: "^[a-c]+[0-9]$"` in the other
+        {type: string, pattern: '^[a-z]+[0-9]*$'} | {type: string, pattern: '^[a-c]+[0-9]$'} | yes
+        {type: string, pattern: '^[ab]*a[ab]{20}$'} | {type: string, pattern: '^[ab]*aa[ab]{19}$'} | perhaps: the payload has `pattern: "^[ab]*a[ab]{20}$"` in one version and `pattern: "^[ab]*aa[ab]{19}$"` in the other
     "##;
     table(rows, answer);
 }
