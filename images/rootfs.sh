@@ -12,9 +12,15 @@ rm -rf "$root"
 mkdir -p "$root"/{usr/local/bin,etc/ssl/certs,tmp,var/lib/dunlin}
 install -m 755 "$binary" "$root/usr/local/bin/$(basename "$binary")"
 
-# The loader and each library, at the path under which the binary looks for it.
+# The loader and each library. The image has no ld.so.cache, so the libraries go beside libc, where the loader searches by default.
 if [ -z "$cross" ]; then
-	for library in $(ldd "$binary" | grep -o '/[^ )]*'); do install -D -m 755 "$(readlink -f "$library")" "$root$library"; done
+	libc=$(ldd "$binary" | awk '$1 == "libc.so.6" { print $3 }')
+	ldd "$binary" | while read -r name _ path _; do
+		case $name in
+		/*) install -D -m 755 "$name" "$root$name" ;;
+		lib*) install -D -m 755 "$path" "$root${libc%/*}/$name" ;;
+		esac
+	done
 else
 	loader=$(readelf --program-headers "$binary" | sed -n 's/.*interpreter: \(.*\)]/\1/p')
 	for library in "$loader" $(readelf --dynamic "$binary" | sed -n 's#.*NEEDED.*\[\(.*\)]#/lib/\1#p'); do
