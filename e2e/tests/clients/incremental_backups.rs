@@ -126,8 +126,9 @@ async fn restores_from(site: &Site, volume: &Path) -> Result<()> {
 #[test]
 fn the_packs_of_the_previous_version_are_restored() -> Result<()> {
     let Some(previous) = test_kit::previous("mqtt-operator") else { return Ok(()) };
-    let has_streams = !run(&previous.to_string_lossy(), &["--version"])?.contains(" 0.1.0");
-    if !has_streams {
+    let version = run(&previous.to_string_lossy(), &["--version"])?;
+    // Packs were introduced in 0.3.0.
+    if [" 0.1.0", " 0.2.0"].iter().any(|older| version.contains(older)) {
         return Ok(());
     }
     at_a_site(async |site| {
