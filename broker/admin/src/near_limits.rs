@@ -7,6 +7,7 @@ use std::time::Duration;
 use broker_admin_api::{Fill, LimitUser, NearLimit};
 use broker_core::admin_scan::{DelayedKey, DelayedMessageInfo};
 use broker_core::budget::{Budget, Holding, LargestUsers, Load, SUBSCRIPTION_BYTES, SessionLoad};
+use broker_core::loss_reason::LossReason;
 use broker_core::types::Millis;
 use broker_policy::team::TeamId;
 use tokio::time::Instant;
@@ -20,6 +21,7 @@ const NAMES_KEPT: Duration = Duration::from_secs(30);
 /// How often a limit is logged while it stays in the same state.
 const LOG_EVERY: Duration = Duration::from_secs(600);
 const FIRST_DELAYED: DelayedKey = (Millis(0), 0);
+const QUEUE: SessionLoad = |queue, _| queue;
 
 /// The limits that were nearly reached at the latest check.
 #[derive(Default)]
@@ -36,6 +38,8 @@ enum Store {
     Sessions,
     DurableQueues,
     MemoryQueues,
+    /// One session's queue, which is shared with all its publishers if it refuses them.
+    RefusingQueue,
     Retained,
     DurableDelayed,
     MemoryDelayed,
@@ -50,6 +54,7 @@ impl Store {
         match self {
             Self::Sessions => ["durable sessions"; 2],
             Self::DurableQueues | Self::MemoryQueues => ["queued messages", "queued bytes"],
+            Self::RefusingQueue => ["session queue"; 2],
             Self::Retained => ["retained messages", "retained bytes"],
             Self::DurableDelayed | Self::MemoryDelayed => ["delayed messages", "delayed bytes"],
             Self::Wills => ["will bytes"; 2],
@@ -62,8 +67,28 @@ impl Store {
 /// A store, whether the limit is in bytes, and the team if it is a quota.
 type Limit = (Store, bool, Option<TeamId>);
 
+fn queue_limit(context: &AdminContext) -> Load {
+    let sessions = context.config.sessions;
+    Load { count: sessions.queued_messages_max.into(), bytes: sessions.queued_bytes_max }
+}
+
+/// The most messages and bytes in one session's queue. It reads all durable sessions.
+async fn longest_queue(context: &AdminContext) -> Load {
+    let percents = context.workers.iter().map(|it| it.counters.read().engine.queue_used_percent[0]);
+    let mut longest = queue_limit(context).percent(percents.max().unwrap_or(0).min(100) as u8);
+    let state = context.raft.state();
+    let scan = move || {
+        state.visit_session_usage(QUEUE, |Holding { load, .. }| {
+            longest =
+                Load { count: longest.count.max(load.count), bytes: longest.bytes.max(load.bytes) };
+        });
+        longest
+    };
+    tokio::task::spawn_blocking(scan).await.unwrap_or_default()
+}
+
 /// Each store's use and limit. A limit of 0 does not apply.
-fn store_usage(context: &AdminContext) -> [(Store, Load, Load); 9] {
+fn store_usage(context: &AdminContext, longest_queue: Load) -> [(Store, Load, Load); 10] {
     let (config, state) = (&context.config, context.raft.state());
     let (sessions, totals, kept) =
         (config.sessions, state.totals(), context.raft.retained().totals());
@@ -84,6 +109,7 @@ fn store_usage(context: &AdminContext) -> [(Store, Load, Load); 9] {
         (Store::Sessions, load(totals.sessions, 0), load(sessions.durable_max, 0)),
         (Store::DurableQueues, state.queue_use(), queued_max(sessions.durable_bytes_max)),
         (Store::MemoryQueues, in_memory, queued_max(sessions.queued_bytes_total_max)),
+        (Store::RefusingQueue, longest_queue, queue_limit(context)),
         (Store::Retained, load(kept.messages, kept.bytes), retained_max),
         (Store::DurableDelayed, load(totals.delayed_messages, totals.delayed_bytes), delayed_max),
         (Store::MemoryDelayed, delayed, delayed_max),
@@ -113,15 +139,15 @@ fn quota(
         Store::DurableDelayed => delayed,
         Store::MemoryDelayed => waiting,
         Store::Wills => wills,
-        Store::Subscriptions | Store::Groups => return None,
+        Store::RefusingQueue | Store::Subscriptions | Store::Groups => return None,
     };
     Some(Budget { used, limit: total.percent(percent) })
 }
 
 /// The limits and quotas that are nearly reached, without their users.
-fn near_limits(context: &AdminContext) -> Vec<(Limit, NearLimit)> {
+fn near_limits(context: &AdminContext, longest_queue: Load) -> Vec<(Limit, NearLimit)> {
     let (policy, mut near) = (context.records.current(), Vec::new());
-    for (store, used, limit) in store_usage(context) {
+    for (store, used, limit) in store_usage(context, longest_queue) {
         let quotas = policy.team_quotas().iter().filter_map(|(id, it)| {
             Some((
                 Some((id, it.namespace.as_str())),
@@ -158,10 +184,18 @@ struct Finding {
 /// Keeps [`NearLimits`] up to date, and logs them.
 pub(super) async fn watch(context: AdminContext) {
     let mut findings = BTreeMap::<Limit, Finding>::new();
+    let mut refusals = 0;
     loop {
         tokio::time::sleep(CHECK_EVERY).await;
         let mut earlier = std::mem::take(&mut findings);
-        for (limit, mut near) in near_limits(&context) {
+        let engines = context.workers.iter().map(|it| it.counters.read().engine);
+        let before = refusals;
+        refusals = engines.map(|it| it.problems[LossReason::LimitReached as usize]).sum();
+        // Only a refusal is worth reading all sessions, and then until the queue has drained.
+        let is_suspect = context.config.sessions.rejects_when_full()
+            && (refusals > before || earlier.keys().any(|it| it.0 == Store::RefusingQueue));
+        let longest = if is_suspect { longest_queue(&context).await } else { Load::default() };
+        for (limit, mut near) in near_limits(&context, longest) {
             let (now, known, usage) = (Instant::now(), earlier.remove(&limit), near.usage);
             let is_reached = |usage: Fill| usage.used >= usage.max;
             let known = known.filter(|it| is_reached(it.near.usage) >= is_reached(usage));
@@ -203,15 +237,20 @@ async fn top_users(
     context: &AdminContext,
     (store, is_in_bytes, team): Limit,
 ) -> Result<Vec<LimitUser>, ApiError> {
-    const QUEUE: SessionLoad = |queue, _| queue;
     const SUBSCRIPTIONS: SessionLoad = |_, count| Load { count, bytes: count * SUBSCRIPTION_BYTES };
     let (state, retained) = (context.raft.state(), context.raft.retained());
     let policy = context.records.current();
+    let mut users = LargestUsers::new(is_in_bytes, team);
+    if store == Store::RefusingQueue {
+        let near = queue_limit(context).percent(NearLimit::PERCENT as u8);
+        users.amount_min = if is_in_bytes { near.bytes } else { near.count }.max(1);
+    }
     let scan = move || {
-        let mut users = LargestUsers::new(is_in_bytes, team);
         match store {
             Store::Sessions => state.visit_session_usage(|_, _| Load::one(0), |it| users.add(it)),
-            Store::DurableQueues => state.visit_session_usage(QUEUE, |it| users.add(it)),
+            Store::DurableQueues | Store::RefusingQueue => {
+                state.visit_session_usage(QUEUE, |it| users.add(it))
+            }
             Store::Subscriptions => state.visit_session_usage(SUBSCRIPTIONS, |it| users.add(it)),
             Store::Retained | Store::Groups => {
                 match store {
@@ -236,7 +275,7 @@ async fn top_users(
     };
     let Ok(users) = tokio::task::spawn_blocking(scan).await else { return Ok(Vec::new()) };
     let users = match store {
-        Store::MemoryQueues => {
+        Store::MemoryQueues | Store::RefusingQueue => {
             worker_queries::fold(context, users, 0, |it, _, users, from| {
                 it.visit_sessions(from, QUEUE, |it| users.add(it))
             })

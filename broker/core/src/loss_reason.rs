@@ -8,12 +8,14 @@ use serde::{Deserialize, Serialize};
 pub(crate) enum Recovery {
     /// A message to the same topic is accepted.
     Publish,
-    /// Any message is stored.
+    /// A message to the same topic is accepted, or any other at QoS 1 or 2.
     Store,
     /// The session has the subscription.
     Subscribe,
     /// The client receives a message, and may receive the topic.
     Delivery,
+    /// It has not recurred for a minute, because the delivery of other messages proves nothing.
+    Time,
     /// The client is no longer paused.
     Resume,
     /// Only a new connection.
@@ -76,12 +78,12 @@ loss_reasons! {
     SchemaRejected "schema_rejected" Validation Publish, "Its message was rejected",
         "Correct the payload or the schema";
     LimitReached "limit_reached" Quota Store, "Its message was refused, because a limit is reached",
-        "Find the full queue, stream or disk in the cluster's status";
+        "The cluster's status names the full queue, stream or disk";
     PacketTooLarge "packet_too_large" PacketSize Reconnect, "A packet was too large",
         "Send smaller messages, or raise mqtt.packet_bytes_max";
     TakenOver "taken_over" TakenOver Reconnect, "Another connection with its client ID replaced it",
         "Give each device its own client ID";
-    QueueFull "queue_full" QueueFull Delivery, "Its queue was full, so messages were dropped",
+    QueueFull "queue_full" QueueFull Delivery, "Its queue was full, so messages for it were dropped or refused",
         "Make the device connect and acknowledge sooner, or raise sessions.queued_messages_max";
     NoSubscribers "no_subscribers" NoSubscribers Publish, "Its message had no subscribers",
         "Check the topic, and whether the backend is subscribed";
@@ -95,12 +97,12 @@ loss_reasons! {
         "Its message was rejected by an extension", "Check the extension's reason and its logs";
     ExtensionDiscarded "extension_discarded" Validation Publish,
         "Its message was discarded by an extension", "Check whether the extension should keep it";
-    ExtensionWithheld "extension_withheld" Receive Delivery,
+    ExtensionWithheld "extension_withheld" Receive Time,
         "An extension withheld a message from it", "Check the extension's reason and its logs";
     PayloadTooLarge "payload_too_large" PacketSize Publish,
         "Its payload was too large for the listener",
         "Send smaller messages, or raise the listener's payload limit";
-    DeliveryTooLarge "delivery_too_large" PacketSize Delivery,
+    DeliveryTooLarge "delivery_too_large" PacketSize Time,
         "A message was too large for its Maximum Packet Size",
         "Raise the device's Maximum Packet Size, or send it smaller messages";
     DelayedRejected "delayed_rejected" Quota Store, "Its delayed message was rejected",
@@ -120,6 +122,12 @@ loss_reasons! {
         "It disconnected before it had all retained messages", "Make the device subscribe again";
     SubscribeRejected "subscribe_rejected" Subscribe Subscribe, "Its subscription was rejected",
         "Correct the filter, or the stream or extension that rejects it. The device must then subscribe again";
+    AccessRevoked "access_revoked" Closed Reconnect, "It was disconnected, because its login was no longer valid",
+        "Check its user, credentials and certificate, and look for a ban";
+    WillRejected "will_rejected" Validation Reconnect, "Its will or delayed message was rejected",
+        "Correct the payload, or the schema or extension that checks its topic";
+    DeliveryDiscarded "delivery_discarded" Receive Delivery, "A message for it was discarded by an extension",
+        "Check whether the extension should deliver it";
 }
 
 impl LossReason {
@@ -139,7 +147,11 @@ impl LossReason {
     pub(crate) const fn priority(self) -> u8 {
         match self {
             Self::NoSubscribers => 0,
-            Self::Expired | Self::WillDenied | Self::RateLimited => 1,
+            Self::Expired
+            | Self::WillDenied
+            | Self::WillRejected
+            | Self::DeliveryDiscarded
+            | Self::RateLimited => 1,
             _ => 2,
         }
     }

@@ -375,6 +375,6 @@ impl Worker {
 fn log_dropping_messages(client_id: &ClientId) {
     tracing::warn!(
         client = client_id.as_str(),
-        "messages to this client are dropped: its queue is full"
+        "messages to this client are dropped or refused: its queue is full"
     );
 }

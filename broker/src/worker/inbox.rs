@@ -159,7 +159,7 @@ impl Worker {
             }
             ToWorker::PublishLocal(messages) => engine.publish_local(now, &messages),
             ToWorker::BarrierPassed(barrier) => engine.on_barrier_passed(now, barrier),
-            ToWorker::SessionDrops(drops) => engine.count_drops(&drops),
+            ToWorker::SessionDrops(drops) => engine.record_drops(now, &drops),
             ToWorker::PublishLive(messages) => {
                 messages.iter().for_each(|message| engine.publish_live(now, message));
             }

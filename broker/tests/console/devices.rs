@@ -15,6 +15,7 @@ use crate::rules::{republish, rule};
 use crate::support::broker::Broker;
 use crate::support::client::{CONNACK, Client, SUBACK, connect, subscribe_to};
 use crate::support::eventually;
+use crate::support::metrics::number;
 use crate::support::node::policy;
 
 /// A new cluster, whose user may watch presence and may not use `denied/…`.
@@ -148,6 +149,40 @@ fn a_failover_raises_one_alert_and_without_a_quorum_no_state_is_known() {
         found.verdict == Some(DeviceVerdict::Unknown) && found.headline.contains("quorum")
     });
     assert!(devices(&brokers[1], &json!({})).iter().all(|it| it.is_state_unknown));
+}
+
+#[test]
+fn a_device_that_only_connects_raises_the_silent_alert_until_it_publishes() {
+    let broker = Single::started("[devices]\nsilent_alert_seconds = 2");
+    let mut watcher = broker.subscriber("$events/presence/pump/alert");
+    let mut alert = || {
+        let fields: Value = serde_json::from_slice(&watcher.message().1).unwrap();
+        json!([fields["alert"], fields["status"], fields["online"]])
+    };
+    let mut pump = broker.client("pump");
+    assert_eq!(alert(), json!(["silent", "firing", true]));
+    eventually("it is resolved", || {
+        pump.publish_acknowledged("t", b"1");
+        let request = r#"{"client_id": "pump"}"#;
+        let found: DeviceDiagnosis = broker.call("POST", path::DEVICES_DESCRIBE, request);
+        found.device.is_some_and(|it| it.alerts.is_empty())
+    });
+    assert_eq!(alert(), json!(["silent", "resolved", true]));
+}
+
+#[test]
+fn a_rule_can_select_the_problems_of_clients() {
+    let sql = r#"SELECT * FROM "$events/client_problem""#;
+    let problems =
+        rule("problems", sql, &[&republish("problems", "${clientid} ${reason} ${topic}")]);
+    let broker = Single::started(&problems);
+    let mut subscriber = broker.subscriber("problems");
+    broker.client("pump").publish_acknowledged("$SYS/typo", b"1");
+    assert_eq!(subscriber.message().1, b"pump publish_denied $SYS/typo");
+    assert_eq!(
+        number(broker.alone.metrics, r#"client_problems_total{reason="publish_denied"}"#),
+        1
+    );
 }
 
 #[test]

@@ -1,5 +1,7 @@
 //! `when_full = "refuse"` across rules, sessions and brokers.
 
+use broker_admin_api::latest::BrokerStatus;
+use broker_admin_api::{NearLimit, path};
 use broker_config::SessionWhenFull;
 
 use super::fixture::Single;
@@ -32,14 +34,23 @@ fn check_rule(is_durable: bool) {
     ));
     let mut slow = if is_durable { broker.alone.resume("slow") } else { broker.client("slow") };
     slow.subscribe("out", 1);
-    let mut missing = fill(&mut broker.client("pump"));
+    let mut pump = broker.client("pump");
+    let mut missing = fill(&mut pump);
     let kind = if is_durable { "durable" } else { "memory" };
     let metric = format!(r#"{kind}_queue_used_percent{{limit="session"}}"#);
     eventually("the metric shows a full queue", || number(broker.alone.metrics, &metric) >= 100);
+    let near_limits = || broker.call::<BrokerStatus>("GET", path::STATUS, "").near_limits;
+    let is_slow =
+        |it: &NearLimit| it.limit == "session queue" && it.largest_text().contains("slow");
+    eventually("the status names its client", || {
+        pump.publish_acknowledged("in", b"0");
+        near_limits().iter().any(is_slow)
+    });
     while !missing.is_empty() {
         let payload = slow.acknowledged_message();
         missing.retain(|it| *it != payload);
     }
+    eventually("the status is clear", || near_limits().is_empty());
     assert!(broker.dead_letters("r").is_empty());
 }
 

@@ -144,6 +144,7 @@ fn the_last_broker_answers_for_a_cluster_without_quorum_and_operator() {
     assert!(status.contains(problem) && !status.contains("\n2. "), "{status}");
     assert!(status.contains("NoQuorum") && !status.contains("Leader"), "{status}");
     assert_says(&env, "devices -o json", "\"devices\"");
+    assert_says(&env, "why device/pump-17", "Its state is unknown");
     assert_says(&env, "can pump-17 publish fleet/pump-17/telemetry/a", "yes\n");
     env.until("a plan", || said(&env, "recover --dry-run").contains("log of fleet-2 ends"));
     assert_says(&env, "backup -f m", "fleet-2 has no quorum, so this backup may lack");

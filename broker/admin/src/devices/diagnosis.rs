@@ -194,7 +194,8 @@ fn summary(
     }
 }
 
-/// Replaces the ACL types of Mosquitto's dynamic security with plain words.
+/// Replaces the ACL types of Mosquitto's dynamic security with plain words, and the role
+/// `k8s:NAMESPACE:NAME` with its MqttAcl.
 fn plain_rule(rule: &str) -> String {
     const TYPES: [(&str, &str); 4] = [
         (" publishClientSend ", " publish "),
@@ -202,7 +203,14 @@ fn plain_rule(rule: &str) -> String {
         (" subscribePattern ", " subscribe "),
         (" subscribeLiteral ", " subscribe "),
     ];
-    TYPES.iter().fold(rule.to_owned(), |rule, (name, word)| rule.replacen(name, word, 1))
+    let is_namespace = |it: &str| it.bytes().all(|it| it.is_ascii_alphanumeric() || it == b'-');
+    let rule = match rule.strip_prefix("denied by role k8s:").and_then(|it| it.split_once(':')) {
+        Some((namespace, rest)) if is_namespace(namespace) && !rest.starts_with(' ') => {
+            format!("denied by MqttAcl {namespace}/{rest}")
+        }
+        _ => rule.to_owned(),
+    };
+    TYPES.iter().fold(rule, |rule, (name, word)| rule.replacen(name, word, 1))
 }
 
 #[cfg(test)]
@@ -234,6 +242,22 @@ mod tests {
             device.refusal_reason = Some("no_subscribers".into());
             (device.is_refusal_current, device.disconnect_reason) = (true, Some(reason.into()));
             assert_eq!(verdict(device, false), Some(expected));
+        }
+    }
+
+    #[test]
+    fn a_rule_names_its_resource_unless_it_has_none() {
+        for (role, name) in [
+            ("k8s:iot:pumps", "MqttAcl iot/pumps"),
+            ("k8s:team/iot", "role k8s:team/iot"),
+            ("k8s:dynamic-security", "role k8s:dynamic-security"),
+            ("pumps", "role pumps"),
+        ] {
+            let rule = format!("denied by role {role}: deny publishClientSend a:b (priority 1)");
+            assert_eq!(
+                plain_rule(&rule),
+                format!("denied by {name}: deny publish a:b (priority 1)")
+            );
         }
     }
 

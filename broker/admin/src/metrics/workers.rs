@@ -3,6 +3,7 @@
 use super::Metrics;
 use super::exposition::{Kind, Page, Written};
 use broker_cluster::inter_thread::WorkerReading;
+use broker_core::loss_reason::LossReason;
 
 type Count = fn(&WorkerReading) -> u64;
 
@@ -83,6 +84,16 @@ impl Metrics {
             "Messages not accepted or delivered.",
             "reason",
             &DROPS.map(|(reason, get)| (reason, sum(get))),
+        )?;
+        let problems = |it: &LossReason| {
+            (it.name(), readings.iter().map(|r| r.engine.problems[*it as usize]).sum::<u64>())
+        };
+        page.family(
+            Kind::Counter,
+            "client_problems_total",
+            "Drops, refusals and forced disconnects, by the reason that `why` gives.",
+            "reason",
+            &Vec::from_iter(LossReason::ALL.iter().map(problems)),
         )?;
         page.metric(
             Kind::Counter,

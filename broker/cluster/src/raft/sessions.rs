@@ -246,15 +246,7 @@ impl SessionEvents {
     }
 
     pub(super) fn record_drops(&self, more: Drops) {
-        let drops = &mut lock(&self.pending).drops;
-        drops.queue_full += more.queue_full;
-        drops.publish_denied += more.publish_denied;
-        drops.expired += more.expired;
-        drops.session_ended += more.session_ended;
-        drops.not_retained += more.not_retained;
-        drops.dropping.extend(more.dropping);
-        drops.denied.extend(more.denied);
-        drops.add_undelivered(more.undelivered);
+        lock(&self.pending).drops.add(more);
         self.wake.notify_one();
     }
 

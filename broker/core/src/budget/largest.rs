@@ -24,7 +24,8 @@ pub struct Holding<'a> {
     owner: Owner,
     /// The client ID and stored username, or else the item's topic.
     label: Result<(&'a str, Option<&'a str>), &'a str>,
-    load: Load,
+    /// The amount.
+    pub load: Load,
 }
 
 impl<'a> Holding<'a> {
@@ -54,6 +55,8 @@ struct Total {
 pub struct LargestUsers {
     is_in_bytes: bool,
     team: Option<TeamId>,
+    /// Smaller items are ignored.
+    pub amount_min: u64,
     users: HashMap<NameHash, Total>,
 }
 
@@ -65,13 +68,13 @@ impl LargestUsers {
     /// For a limit in bytes or in items, and for everyone or one team's quota.
     #[must_use]
     pub fn new(is_in_bytes: bool, team: Option<TeamId>) -> Self {
-        Self { is_in_bytes, team, users: HashMap::new() }
+        Self { is_in_bytes, team, amount_min: 1, users: HashMap::new() }
     }
 
     /// Counts an item.
     pub fn add(&mut self, Holding { owner, label, load }: Holding<'_>) {
         let amount = if self.is_in_bytes { load.bytes } else { load.count };
-        if amount == 0 || self.team.is_some_and(|team| team != owner.team) {
+        if amount < self.amount_min || self.team.is_some_and(|team| team != owner.team) {
             return;
         }
         if self.users.len() >= TRACKED_MAX {

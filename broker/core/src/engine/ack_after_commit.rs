@@ -40,10 +40,8 @@ impl Engine {
         self.counters.limits.retained += u64::from(outcome == CommitOutcome::Refused);
         self.sequencing().resolve_closed_qos2(proposal, outcome == CommitOutcome::Committed);
         let Some(id) = self.proposals.remove(&proposal) else { return };
-        if outcome != CommitOutcome::Failed {
-            let why =
-                (outcome == CommitOutcome::Refused).then_some(super::reason::of_limit::RETAINED);
-            self.deliveries().record_commit(now, id, why);
+        if outcome == CommitOutcome::Refused {
+            self.deliveries().record_refusal(now, id, super::reason::of_limit::RETAINED);
         }
         let failure = match outcome {
             CommitOutcome::Committed => None,

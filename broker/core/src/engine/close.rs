@@ -13,6 +13,7 @@ use crate::engine::losses::Lost;
 use crate::engine::split_borrows::Registry;
 use crate::engine::trace::Source;
 use crate::loss_reason::LossReason;
+use crate::router::Author;
 use crate::session::{Session, SessionSlot};
 use crate::topic::is_shared;
 use crate::types::{ConnectionId, Millis, QoS};
@@ -76,6 +77,9 @@ impl Engine {
         }
         if let Some((slot, reason, why)) = self.events().record_close(now, id, fault) {
             self.deliveries().record_loss(now, slot, reason, Lost::Other(None), &why);
+            if (reason, will) == (LossReason::AccessRevoked, WillAction::Dropped) {
+                self.deliveries().record_discarded_will(now, slot, &why);
+            }
         }
         self.outputs().tap(move |tap| tap.trace_broker_close(id, fault));
         self.report_disconnect(now, id, || disconnect_reason(fault));
@@ -255,12 +259,12 @@ impl Engine {
             || !may_publish(authorizer, publish.topic)
             || !authorizer.allows_flags(Action::Publish, publish.topic, publish.qos, publish.retain)
         {
-            let reason = LossReason::WillDenied;
+            let client = Author { client_id: client_id.as_str(), username };
             self.deliveries().record_deferred_loss(
-                (client_id.as_str(), username),
-                reason,
-                publish.topic,
-                "",
+                now,
+                client,
+                LossReason::WillDenied,
+                (publish.topic, ""),
             );
             self.outputs().tap(|tap| {
                 tap.trace_withheld(source, &publish, "its user is not authorised to publish it")

@@ -1,6 +1,7 @@
 //! Engine counters and gauges that the driver exports at `/metrics`. Pure data.
 
 use crate::codec::ReasonCode;
+use crate::loss_reason::LossReason;
 
 /// An engine's cumulative counters and current gauges.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -29,6 +30,8 @@ pub struct Counters {
     pub shared_redispatched: u64,
     /// Messages not accepted or not delivered.
     pub dropped: Dropped,
+    /// Clients' drops, refusals and forced disconnects, in the order of [`LossReason::ALL`].
+    pub problems: [u64; LossReason::ALL.len()],
     /// Requests rejected or capped by a limit.
     pub limits: Limits,
     /// Times that a client was paused by memory backpressure.
@@ -196,37 +199,23 @@ impl Limits {
     }
 }
 
-/// Why a message was not accepted or not delivered.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum DropReason {
-    PublishDenied,
-    ReceiveDenied,
-    QueueFull,
-    SlowConsumer,
-    Expired,
-    TooLarge,
-    NoSharedMember,
-    DelayedRefused,
-    DiskFull,
-    SchemaRefused,
-    ExtensionRefused,
-}
-
-impl Dropped {
-    pub(crate) fn count(&mut self, reason: DropReason) {
-        let counter = match reason {
-            DropReason::PublishDenied => &mut self.publish_denied,
-            DropReason::ReceiveDenied => &mut self.receive_denied,
-            DropReason::QueueFull => &mut self.queue_full,
-            DropReason::SlowConsumer => &mut self.slow_consumer,
-            DropReason::Expired => &mut self.expired,
-            DropReason::TooLarge => &mut self.too_large,
-            DropReason::NoSharedMember => &mut self.no_shared_member,
-            DropReason::DelayedRefused => &mut self.delayed_refused,
-            DropReason::DiskFull => &mut self.disk_full,
-            DropReason::SchemaRefused => &mut self.schema_refused,
-            DropReason::ExtensionRefused => &mut self.extension_refused,
-        };
-        *counter += 1;
+impl Counters {
+    /// Counts a client's losses. The limits and the storage count their own refusals as drops.
+    pub(crate) const fn count_losses(&mut self, reason: LossReason, count: u64) {
+        use LossReason as R;
+        self.problems[reason as usize] += count;
+        let dropped = &mut self.dropped;
+        *match reason {
+            R::PublishDenied | R::WillDenied => &mut dropped.publish_denied,
+            R::ReceiveDenied => &mut dropped.receive_denied,
+            R::SchemaRejected => &mut dropped.schema_refused,
+            R::ExtensionRejected | R::ExtensionWithheld => &mut dropped.extension_refused,
+            R::PayloadTooLarge | R::DeliveryTooLarge => &mut dropped.too_large,
+            R::DelayedRejected => &mut dropped.delayed_refused,
+            R::QueueFull | R::RetainedSkipped => &mut dropped.queue_full,
+            R::SlowConsumer => &mut dropped.slow_consumer,
+            R::Expired => &mut dropped.expired,
+            _ => return,
+        } += count;
     }
 }

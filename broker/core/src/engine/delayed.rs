@@ -15,7 +15,7 @@ use broker_policy::{Action, Authorizer};
 use super::outgoing::seconds_left;
 use super::publish::{Publisher, expiry, may_publish};
 use super::split_borrows::Delays;
-use super::{DropReason, Engine, EngineConfig, ProposalId};
+use super::{Engine, EngineConfig, ProposalId};
 use crate::admin_scan::DelayedKey;
 use crate::budget::{Budget, Load, Owner};
 use crate::codec::ReasonCode;
@@ -137,12 +137,11 @@ impl Engine {
         let author = Author { client_id: client_id.as_str(), username };
         let source = Source("a delayed message", client_id.as_str(), username);
         if !author.may_publish(&self.policy, &publish) {
-            let reason = LossReason::WillDenied;
             self.deliveries().record_deferred_loss(
-                (client_id.as_str(), username),
-                reason,
-                publish.topic,
-                "",
+                now,
+                author,
+                LossReason::WillDenied,
+                (publish.topic, ""),
             );
             self.outputs().tap(|tap| {
                 tap.trace_withheld(
@@ -154,7 +153,7 @@ impl Engine {
             return;
         }
         if message.expires_at() <= now {
-            self.counters.dropped.count(DropReason::Expired);
+            self.counters.dropped.expired += 1;
             self.outputs().tap(|tap| tap.trace_withheld(source, &publish, "it has expired"));
             return;
         }

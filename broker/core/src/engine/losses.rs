@@ -9,7 +9,7 @@ use super::hooks::subscriptions_after_hooks;
 use super::reason::of_limit;
 use super::split_borrows::Deliveries;
 use super::streams::StreamResults;
-use super::{DropReason, Effect};
+use super::{Effect, Engine, RejectedClient};
 use crate::codec::ReasonCode;
 use crate::codec::packet::{Publish, Subscribe};
 use crate::hooks::HookResult;
@@ -17,7 +17,25 @@ use crate::loss_reason::LossReason;
 use crate::message_store::StoredMessage;
 use crate::router::{Author, Message};
 use crate::session::SessionSlot;
+use crate::state::{ClientLoss, Drops};
 use crate::types::{ClientId, ConnectionId, Millis};
+
+/// The client that has a loss.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Affected<'a> {
+    /// A session of this engine.
+    Session(SessionSlot),
+    /// A client that need not be on this engine, such as the owner of a will.
+    Client(Author<'a>),
+    /// A client whose connection is rejected.
+    Rejected(RejectedClient<'a>),
+}
+
+impl From<SessionSlot> for Affected<'_> {
+    fn from(slot: SessionSlot) -> Self {
+        Self::Session(slot)
+    }
+}
 
 /// What a client has lost.
 #[derive(Debug, Clone, Copy)]
@@ -46,22 +64,6 @@ impl<'a> Lost<'a> {
 }
 
 impl LossReason {
-    /// The label in `messages_dropped_total`. The limits and the storage count their own refusals.
-    const fn metric(self) -> Option<DropReason> {
-        Some(match self {
-            Self::PublishDenied | Self::WillDenied => DropReason::PublishDenied,
-            Self::ReceiveDenied => DropReason::ReceiveDenied,
-            Self::SchemaRejected => DropReason::SchemaRefused,
-            Self::ExtensionRejected | Self::ExtensionWithheld => DropReason::ExtensionRefused,
-            Self::PayloadTooLarge | Self::DeliveryTooLarge => DropReason::TooLarge,
-            Self::DelayedRejected => DropReason::DelayedRefused,
-            Self::QueueFull | Self::RetainedSkipped => DropReason::QueueFull,
-            Self::SlowConsumer => DropReason::SlowConsumer,
-            Self::Expired => DropReason::Expired,
-            _ => return None,
-        })
-    }
-
     /// The action that the ACLs have denied.
     pub(super) const fn denied_action(self) -> Option<Action> {
         Some(match self {
@@ -74,22 +76,54 @@ impl LossReason {
     }
 }
 
+impl Engine {
+    /// Records the messages that the replicated state dropped from this node's proposals.
+    pub fn record_drops(&mut self, now: Millis, drops: &Drops) {
+        self.counters.count_losses(LossReason::QueueFull, drops.queue_full);
+        self.counters.count_losses(LossReason::Expired, drops.expired);
+        self.counters.dropped.session_ended += drops.session_ended;
+        self.counters.limits.retained += drops.not_retained;
+        self.deliveries().emit_state_drops(&drops.undelivered);
+        for ClientLoss { client_id, username, reason, topic } in &drops.clients {
+            // A full queue is listed once, however many messages it drops.
+            self.counters.count_losses(*reason, u64::from(*reason != LossReason::QueueFull));
+            let client = Author { client_id: client_id.as_str(), username: username.as_deref() };
+            self.deliveries().announce_loss(
+                now,
+                Affected::Client(client),
+                *reason,
+                topic.as_deref(),
+                "",
+            );
+        }
+    }
+}
+
 impl Deliveries<'_> {
     /// Records a loss. `detail` names the deciding rule or limit, and must not reveal a payload.
     /// For an ACL it is empty.
     #[cold]
     #[inline(never)]
-    pub(super) fn record_loss(
+    pub(super) fn record_loss<'a>(
         &mut self,
         now: Millis,
-        slot: SessionSlot,
+        client: impl Into<Affected<'a>>,
         reason: LossReason,
         lost: Lost<'_>,
         detail: &str,
     ) {
-        reason.metric().into_iter().for_each(|it| self.counters.dropped.count(it));
-        let is_new = self.devices().report_loss(now, slot, reason, lost.topic(), detail);
-        self.count_and_log(slot, reason, (lost.topic(), detail), is_new);
+        let client = client.into();
+        self.counters.count_losses(reason, 1);
+        self.announce_loss(now, client, reason, lost.topic(), detail);
+        let Affected::Session(slot) = client else { return };
+        let Some(session) = self.sessions.get_mut(slot) else { return };
+        match reason {
+            LossReason::PublishDenied => session.drops.publish_denied += 1,
+            LossReason::QueueFull => session.drops.queue_full += 1,
+            LossReason::SlowConsumer => session.drops.slow_consumer += 1,
+            LossReason::Expired => session.drops.expired += 1,
+            _ => {}
+        }
         let (loaded, queued);
         let (publish, author) = match lost {
             Lost::Other(_) => return,
@@ -114,8 +148,38 @@ impl Deliveries<'_> {
         }
     }
 
-    /// Updates the session's counters, and logs the loss unless it repeats an earlier one.
-    fn count_and_log(
+    /// Passes a loss to the device registry, the log and the rules, unless it repeats an earlier one.
+    pub(super) fn announce_loss(
+        &mut self,
+        now: Millis,
+        client: Affected<'_>,
+        reason: LossReason,
+        topic: Option<&str>,
+        detail: &str,
+    ) {
+        match client {
+            Affected::Session(slot) => {
+                let is_new = self.devices().report_loss(now, slot, reason, topic, detail);
+                self.log_loss(slot, reason, (topic, detail), is_new);
+                if !is_new {
+                    return;
+                }
+            }
+            Affected::Client(author) => {
+                self.devices().report_loss_of(author, reason, (topic, detail));
+                let (client_id, topic) = (ClientId::new(author.client_id), topic.map(Arc::from));
+                self.effects.push(match reason {
+                    LossReason::QueueFull => Effect::Dropping { client_id },
+                    _ => Effect::Loss { client_id, reason, topic, detail: detail.into() },
+                });
+            }
+            // The driver logs it.
+            Affected::Rejected(client) => self.devices().report_rejected(now, client, detail),
+        }
+        self.feeds().emit_client_problem(now, client, reason, topic, detail);
+    }
+
+    fn log_loss(
         &mut self,
         slot: SessionSlot,
         reason: LossReason,
@@ -123,13 +187,6 @@ impl Deliveries<'_> {
         is_new: bool,
     ) {
         let Some(session) = self.sessions.get_mut(slot) else { return };
-        match reason {
-            LossReason::PublishDenied => session.drops.publish_denied += 1,
-            LossReason::QueueFull => session.drops.queue_full += 1,
-            LossReason::SlowConsumer => session.drops.slow_consumer += 1,
-            LossReason::Expired => session.drops.expired += 1,
-            _ => {}
-        }
         if matches!(reason, LossReason::QueueFull | LossReason::SlowConsumer) {
             if session.queue.record_drop() {
                 self.effects.push(Effect::Dropping { client_id: session.client_id.clone() });
@@ -164,23 +221,21 @@ impl Deliveries<'_> {
         (code, is_proposed): (ReasonCode, bool),
     ) {
         if code == ReasonCode::Success {
-            self.record_accepted(now, slot, publish, is_proposed);
+            self.record_accepted(now, slot, publish);
         } else {
             self.record_undelivered_publish(now, slot, publish, (code, is_proposed));
         }
     }
 
-    /// Nothing waits for the commit of a QoS 0 message.
+    /// Records that a message has passed the ACLs, schemas and hooks.
     #[inline(always)]
-    fn record_accepted(
+    pub(super) fn record_accepted(
         &mut self,
         now: Millis,
         slot: SessionSlot,
         publish: &Publish<'_>,
-        is_proposed: bool,
     ) {
-        let is_stored = !is_proposed || publish.packet_id.is_none();
-        self.durable.devices.activity.record_accepted(now, slot, publish.topic, is_stored);
+        self.durable.devices.activity.record_accepted(now, slot, publish);
     }
 
     #[inline(never)]
@@ -194,7 +249,7 @@ impl Deliveries<'_> {
         let connection = || self.sessions.get(slot).and_then(|it| it.connection);
         let (reason, detail) = match code {
             ReasonCode::NoMatchingSubscribers => {
-                self.record_accepted(now, slot, publish, is_proposed);
+                self.record_accepted(now, slot, publish);
                 // A retained message is stored for later subscribers.
                 if publish.retain || self.durable.device_registry(self.config).is_none() {
                     return self.feeds().emit_message_dropped(now, slot, publish, code);
@@ -209,7 +264,7 @@ impl Deliveries<'_> {
             }
             _ if self.config.is_delayed(publish.topic) => (LossReason::DelayedRejected, ""),
             _ => {
-                self.durable.devices.activity.record_accepted(now, slot, publish.topic, false);
+                self.record_accepted(now, slot, publish);
                 (
                     LossReason::LimitReached,
                     if is_proposed { of_limit::QUEUE } else { of_limit::ALL_QUEUES },
@@ -219,16 +274,10 @@ impl Deliveries<'_> {
         self.record_loss(now, slot, reason, Lost::Inbound(publish, code), detail);
     }
 
-    /// Records that a client's message is committed, or why the commit has refused it.
-    #[inline]
-    pub(super) fn record_commit(&mut self, now: Millis, id: ConnectionId, refusal: Option<&str>) {
+    /// Records that a full queue, stream, store or disk has refused a client's message.
+    pub(super) fn record_refusal(&mut self, now: Millis, id: ConnectionId, why: &str) {
         let Some(slot) = self.connections.get(id).and_then(|it| it.session) else { return };
-        match refusal {
-            Some(why) => {
-                self.record_loss(now, slot, LossReason::LimitReached, Lost::Other(None), why)
-            }
-            None => self.durable.devices.activity.record_stored(slot),
-        }
+        self.record_loss(now, slot, LossReason::LimitReached, Lost::Other(None), why);
     }
 
     /// Records a subscription that was rejected, other than by the ACLs.
@@ -288,23 +337,45 @@ impl Deliveries<'_> {
         self.record_loss(now, slot, reason, Lost::Other(Some(filter)), "");
     }
 
-    /// Records a rejected will or delayed message, whose client may have left this engine.
+    /// Records a will or delayed message that is not published. Its client may have left this engine.
     pub(super) fn record_deferred_loss(
         &mut self,
-        (client_id, username): (&str, Option<&str>),
+        now: Millis,
+        client: Author<'_>,
         reason: LossReason,
-        topic: &str,
-        detail: &str,
+        (topic, detail): (&str, &str),
     ) {
-        reason.metric().into_iter().for_each(|it| self.counters.dropped.count(it));
-        let client_id = ClientId::new(client_id);
-        let is_user = |it: Option<&str>| it == broker_policy::realm::login_name(username);
-        self.devices().report_loss_of(&client_id, is_user, reason, (Some(topic), detail));
-        self.effects.push(Effect::Loss {
-            client_id,
-            reason,
-            topic: Some(topic.into()),
-            detail: detail.into(),
-        });
+        self.record_loss(now, Affected::Client(client), reason, Lost::Other(Some(topic)), detail);
+    }
+
+    /// Records that a session's will, if it has one, is discarded because its client has lost access.
+    pub(super) fn record_discarded_will(&mut self, now: Millis, slot: SessionSlot, why: &str) {
+        let Some(session) = self.sessions.get(slot) else { return };
+        if session.will.is_some() || session.durable.as_ref().is_some_and(|it| it.has_will) {
+            let (client_id, username) =
+                (session.client_id.clone(), session.identity.username.clone());
+            let client = Author { client_id: client_id.as_str(), username: username.as_deref() };
+            self.record_loss(
+                now,
+                Affected::Client(client),
+                LossReason::WillDenied,
+                Lost::Other(None),
+                why,
+            );
+        }
+    }
+
+    /// Records a shared subscription's message that no member takes. No single client has this loss.
+    #[cold]
+    pub(super) fn record_no_member(&mut self, publish: &Publish<'_>, group: &str) {
+        self.counters.dropped.no_shared_member += 1;
+        self.outputs().tap(|tap| tap.trace_no_member(publish, group));
+    }
+
+    /// Records a shared subscription's message that expires before a member is chosen.
+    #[cold]
+    pub(super) fn record_group_expiry(&mut self, publish: &Publish<'_>) {
+        self.counters.dropped.expired += 1;
+        self.outputs().tap(|tap| tap.trace_loss(None, publish, LossReason::Expired, ""));
     }
 }

@@ -106,7 +106,6 @@ use broker_policy::Policy;
 pub use budgets::Budgets;
 pub use config::*;
 pub(crate) use connect::recheck_login;
-pub(crate) use counters::DropReason;
 pub use counters::{Counters, Dropped, Limits};
 pub use delayed::DelayedLimits;
 pub use durable::CommitLevel;

@@ -5,10 +5,8 @@
 
 use std::sync::Arc;
 
-use super::DropReason;
 use super::outgoing::Outgoing;
 use crate::engine::split_borrows::{Deliveries, Registry, Sharing};
-use crate::loss_reason::LossReason;
 use crate::session::{Delivery, Session, SessionSlot, share_tag};
 use crate::topic::is_shared;
 use crate::types::Millis;
@@ -52,8 +50,7 @@ impl Sharing<'_> {
                 continue;
             };
             if message.expires_at() <= now {
-                self.counters.dropped.count(DropReason::Expired);
-                self.outputs().tap(|tap| tap.trace_loss(None, &publish, LossReason::Expired, ""));
+                self.deliveries().record_group_expiry(&publish);
                 continue;
             }
             let mut route = self.router.take_route(publish.topic, self.sessions);
@@ -67,8 +64,7 @@ impl Sharing<'_> {
             if is_taken {
                 self.counters.shared_redispatched += 1;
             } else {
-                self.counters.dropped.count(DropReason::NoSharedMember);
-                self.outputs().tap(|tap| tap.trace_no_member(&publish, key));
+                self.deliveries().record_no_member(&publish, key);
             }
             self.durable.propose_acked_message(&message, &outgoing.stored_for);
             self.router.put_route(route);

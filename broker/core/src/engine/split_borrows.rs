@@ -112,7 +112,7 @@ view! {
 view! {
     /// Delivers messages to this engine's sessions: sends them at once, or queues them.
     deliveries for Engine, Sharing<'_>, Proposals<'_>, Streams<'_>, Balancing<'_>, Lookups<'_>,
-        Routing<'_> => Deliveries {
+        Routing<'_>, Backpressure<'_> => Deliveries {
         config, readers; mut connections, sessions, counters, frames, effects, durable
     }
 }
@@ -234,7 +234,7 @@ view! {
     /// Decides which publishers must wait for subscribers, the Raft log or memory.
     backpressure for Engine => Backpressure {
         config, policy, readers, callers, proposals;
-        mut connections, sessions, counters, router, durable, full_queues, pressure
+        mut connections, sessions, counters, frames, effects, router, durable, full_queues, pressure
     }
 }
 view! {

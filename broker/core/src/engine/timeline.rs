@@ -8,6 +8,7 @@ use broker_admin_api::ClientEventKind;
 use broker_policy::realm::login_name;
 
 use super::Engine;
+use super::losses::{Affected, Lost};
 use super::reason::Fault;
 use super::split_borrows::Emitter;
 use crate::codec::{PacketType, ReasonCode};
@@ -54,7 +55,8 @@ impl Engine {
         let kept =
             |name: Option<&str>| name.filter(|name| !name.is_empty()).map(truncate).map(Arc::from);
         let reason = if reason.contains(' ') { reason } else { split_camel_case(&reason).into() };
-        self.devices().report_rejected(now, who, &reason);
+        let (client, lost) = (Affected::Rejected(who), Lost::Other(None));
+        self.deliveries().record_loss(now, client, LossReason::ConnectRejected, lost, &reason);
         let entry = Entry::new(now, ClientEventKind::Refused, who.address, reason);
         let (client_id, username) = (kept(who.client_id), kept(who.username));
         self.timeline.record(Entry { client_id, username, ..entry });
@@ -149,6 +151,7 @@ impl Emitter<'_> {
                 "the broker was drained or shut down".into()
             }
             Some(Fault::Code(ReasonCode::AdministrativeAction)) => {
+                loss = Some(LossReason::AccessRevoked);
                 "the user was deleted, suspended or changed, so it must authenticate again".into()
             }
             Some(fault) => {
@@ -157,6 +160,13 @@ impl Emitter<'_> {
                         split_camel_case(&format!("{:?}", fault.reason_code())).into()
                     });
                 loss = match fault.reason_code() {
+                    _ if matches!(
+                        fault,
+                        Fault::Login(_) | Fault::Revoked | Fault::Banned { .. }
+                    ) =>
+                    {
+                        Some(LossReason::AccessRevoked)
+                    }
                     ReasonCode::PacketTooLarge => Some(LossReason::PacketTooLarge),
                     ReasonCode::QuotaExceeded => Some(LossReason::LimitReached),
                     // Rebalancing and draining are no fault of the device.

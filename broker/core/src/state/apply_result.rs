@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use broker_policy::Policy;
 
-use super::{OperationOutcome, ReassignmentId, SessionHolder, Undelivered};
+use super::{ClientLoss, OperationOutcome, ReassignmentId, SessionHolder, Undelivered};
 #[cfg(doc)]
 use crate::cluster_state::Feature;
 use crate::message_store::StoredMessage;
@@ -92,14 +92,11 @@ pub struct LiveMessage {
 pub struct Drops {
     /// Drops due to a full queue, counted per session.
     pub queue_full: u64,
-    /// Wills and delayed messages whose publisher is no longer authorised.
-    pub publish_denied: u64,
     /// Delayed or reassigned messages that have expired.
     pub expired: u64,
-    /// Sessions whose full queue has started dropping. Reported once until the queue empties.
-    pub dropping: Vec<ClientId>,
-    /// The client ID, username and topic of those whose topic is denied.
-    pub denied: Vec<(ClientId, Option<Arc<str>>, Box<str>)>,
+    /// Wills and delayed messages that are not published, and full queues. A queue is listed once
+    /// until it empties.
+    pub clients: Vec<ClientLoss>,
     /// Messages that were still queued when their session ended.
     pub session_ended: u64,
     /// Messages that were delivered, but not retained because the store was full.

@@ -413,7 +413,7 @@ fn a_full_session_is_reported_once_until_its_queue_empties() {
                 is_retained: false,
                 message: MessageForm::of(&message),
             };
-            machine.run(&[publish]).drops.dropping
+            Vec::from_iter(machine.run(&[publish]).drops.clients.into_iter().map(|it| it.client_id))
         });
         assert_eq!(named, [vec![], vec![ClientId::new("a")], vec![]]);
         machine.run_one(Operation::Acknowledge { session: session("a", a), seqs: vec![round] });

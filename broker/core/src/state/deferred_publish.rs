@@ -16,6 +16,7 @@ use crate::budget::Owner;
 use crate::cluster_state::Feature;
 use crate::feed::{EVENTS_PREFIX, Stamp};
 use crate::forward_batch_format::Mark;
+use crate::loss_reason::LossReason;
 use crate::router::{Author, Message, hash_topic, scale};
 use crate::topic::SYS_PREFIX;
 use crate::types::{ClientId, Millis, QoS};
@@ -46,7 +47,12 @@ impl Applier<'_> {
             .access()
             .is_some_and(|it| !it.admits(username.as_deref(), client_id.as_str(), attachment))
         {
-            return;
+            return self.applied.drops.add_deferred(
+                client_id,
+                username,
+                LossReason::WillDenied,
+                &will.message,
+            );
         }
         let expires_at = match will.message_expiry_seconds {
             Some(seconds) => self.now.plus_seconds(seconds),
@@ -109,9 +115,12 @@ impl Applier<'_> {
             || !authorizer.allows(Action::Publish, publish.topic)
             || !authorizer.allows_flags(Action::Publish, publish.topic, publish.qos, publish.retain)
         {
-            self.applied.drops.publish_denied += 1;
-            self.applied.drops.denied.push((client_id, username, publish.topic.into()));
-            return;
+            return self.applied.drops.add_deferred(
+                client_id,
+                username,
+                LossReason::WillDenied,
+                &message,
+            );
         }
         let Ok(message) = Message::new(&publish, expires_at) else { return };
         if self.needs_validation(publish.topic) {
@@ -212,6 +221,7 @@ impl Applier<'_> {
     ) -> OperationOutcome {
         let Some(publish) = message.as_publish() else { return OperationOutcome::Malformed };
         let mut is_full = publish.retain && !self.retain(message);
+        self.applied.drops.not_retained += u64::from(is_full);
         let mut served = Vec::new();
         if publish.qos != QoS::AtMostOnce {
             let mut route = DurableRoute::default();

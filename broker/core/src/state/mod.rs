@@ -77,7 +77,7 @@ pub(crate) use devices::{
 };
 pub use disk_allowance::{DiskAllowance, DiskUse};
 pub(crate) use disk_allowance::{ENTRY_BYTES, WillSpace, subscription_bytes};
-pub use dropped_deliveries::{UNDELIVERED_TOPIC, Undelivered};
+pub use dropped_deliveries::{ClientLoss, UNDELIVERED_TOPIC, Undelivered};
 pub(crate) use events::{SESSION_ENDED_TOPIC, end_reason};
 pub(crate) use full_queues::{ALL_MARKERS, is_marker, marker_filter};
 pub use idempotency::{IdempotencyKey, KeyOutcome, KeyedForm};

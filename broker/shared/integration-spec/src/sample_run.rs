@@ -186,6 +186,7 @@ fn extra_event_fields(event: Event, sample: &Message) -> Value {
         }
         Event::DeviceAlert => json!({"alert": "offline", "status": "firing", "online": false,
             "since": now, "last_published_at": now, "sequence": 3}),
+        Event::ClientProblem => json!({"reason": "publish_denied", "topic": "test", "detail": ""}),
         Event::SessionEnded => json!({"reason": "expired"}),
         Event::SchemaFailed => {
             let mut fields = dropped("temperature is missing");

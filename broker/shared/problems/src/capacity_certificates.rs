@@ -20,7 +20,7 @@ const NOTICE_IN_CLUSTER_SECONDS: i64 = 3_600;
 /// The resource name, its usage unless only a [`NearLimit`] has it, the effect of reaching the limit, and the next step.
 type Limit = (&'static str, fn(&Usage) -> Fill, &'static str, &'static str);
 
-const LIMITS: [Limit; 13] = [
+const LIMITS: [Limit; 14] = [
     (
         "disk space",
         |usage| match usage.disk.max.saturating_sub(usage.disk.used) < AMPLE_DISK_BYTES {
@@ -50,6 +50,7 @@ const LIMITS: [Limit; 13] = [
     ),
     ("queued messages", |usage| usage.queued_messages, QUEUES_FULL, LONG_QUEUES),
     ("queued bytes", |usage| usage.queued_bytes, QUEUES_FULL, LONG_QUEUES),
+    ("session queue", |_| Fill::default(), "a session's queue refuses its publishers", LONG_QUEUES),
     ("retained messages", |usage| usage.retained_messages, NOT_RETAINED, OLD_RETAINED),
     ("retained bytes", |usage| usage.retained_bytes, NOT_RETAINED, OLD_RETAINED),
     ("delayed messages", |_| Fill::default(), NOT_DELAYED, MANY_DELAYED),

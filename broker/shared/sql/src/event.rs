@@ -33,11 +33,13 @@ pub enum Event {
     SessionEnded,
     /// A device has been offline or silent for too long, or has recovered.
     DeviceAlert,
+    /// A client has had a drop, a refusal or a forced disconnect.
+    ClientProblem,
 }
 
 impl Event {
     /// Every event.
-    pub const ALL: [Self; 14] = [
+    pub const ALL: [Self; 15] = [
         Self::Connected,
         Self::Disconnected,
         Self::Connack,
@@ -52,6 +54,7 @@ impl Event {
         Self::Acked,
         Self::SessionEnded,
         Self::DeviceAlert,
+        Self::ClientProblem,
     ];
 
     /// The topic on which rules receive the event.
@@ -80,6 +83,7 @@ impl Event {
             Self::Acked => ["$events/message_acked", "$events/message/acked"],
             Self::SessionEnded => ["$events/session_ended", "$events/session/ended"],
             Self::DeviceAlert => ["$events/device_alert", "$events/device/alert"],
+            Self::ClientProblem => ["$events/client_problem", "$events/client/problem"],
         }
     }
 
@@ -87,9 +91,11 @@ impl Event {
     /// do not expect.
     pub(crate) fn is_selected_by(self, filter: &str) -> bool {
         self.topics().into_iter().any(|name| match self {
-            Self::Delivered | Self::Acked | Self::SessionEnded | Self::DeviceAlert => {
-                filter == name
-            }
+            Self::Delivered
+            | Self::Acked
+            | Self::SessionEnded
+            | Self::DeviceAlert
+            | Self::ClientProblem => filter == name,
             _ => mqtt_protocol::topic::matches(filter, name),
         })
     }
@@ -132,6 +138,7 @@ impl Event {
             Self::Delivered => &[CLIENT, DELIVERY],
             Self::Acked => &[CLIENT, DELIVERY, "reason_code puback_props"],
             Self::SessionEnded => &[CLIENT, "reason"],
+            Self::ClientProblem => &[CLIENT, "reason topic detail"],
             Self::DeviceAlert => {
                 &["clientid username alert status online since last_published_at sequence"]
             }

@@ -252,7 +252,7 @@ impl Worker {
             }
             ToWorker::PublishLocal(messages) => engine.publish_local(now, &messages),
             ToWorker::BarrierPassed(barrier) => engine.on_barrier_passed(now, barrier),
-            ToWorker::SessionDrops(drops) => engine.count_drops(&drops),
+            ToWorker::SessionDrops(drops) => engine.record_drops(now, &drops),
             ToWorker::Drain { clients_per_second, .. } => {
                 self.drains_at = (clients_per_second > 0).then(instant);
             }

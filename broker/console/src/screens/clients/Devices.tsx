@@ -18,7 +18,8 @@ const FILTERS = {
   all: {},
   online: { online: true },
   offline: { online: false },
-  silent: { not_seen_for_seconds: 86_400 },
+  silent: { not_published_for_seconds: 86_400 },
+  unseen: { not_seen_for_seconds: 86_400 },
   refused: { only_refused: true },
 };
 
@@ -83,7 +84,7 @@ function exported(device: Device) {
 
 export function Devices() {
   const search = useParam("search");
-  const only = useChoice("only", ["all", "online", "offline", "silent", "refused"]);
+  const only = useChoice("only", ["all", "online", "offline", "silent", "unseen", "refused"]);
   const order = useChoice("order", ["id", "seen", "published", "refusal"]);
   const query = { search, ...FILTERS[only] };
   const pages = usePages(
@@ -109,6 +110,7 @@ export function Devices() {
           ["online", "Online"],
           ["offline", "Offline"],
           ["silent", "Silent for a day"],
+          ["unseen", "Not seen for a day"],
           ["refused", "Refused"],
         ]}
         value={only}

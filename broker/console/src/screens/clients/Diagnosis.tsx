@@ -12,11 +12,6 @@ type Found = Schemas["GatheredDeviceDiagnosis"];
 const TONES = { healthy: "good", problem: "warn", offline: "plain", unknown: "plain" } as const;
 const ACL_ACTIONS = ["publish", "subscribe", "receive"] as const;
 
-/** The brokers know an MqttAcl as the role `k8s:NAMESPACE:NAME`. */
-function withAclNames(rule: string): string {
-  return rule.replace(/role k8s:([-a-z0-9]+):([-a-z0-9.]+)/, "MqttAcl $1/$2");
-}
-
 export function useDiagnosis(clientId: string) {
   return useQuery(() => post("/v1/devices/describe", { client_id: clientId }), clientId, 3000);
 }
@@ -44,7 +39,7 @@ export function Diagnosis({ found }: { found: Found }) {
               <Name text={topic} />
             </code>
           ),
-          Rule: rule && <Sentence text={withAclNames(rule)} />,
+          Rule: rule && <Sentence text={rule} />,
           Time: refusal && <Time ms={refusal.at_ms} />,
           "Dormant filters": others.length > 0 && (
             <span class="list">

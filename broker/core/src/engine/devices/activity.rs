@@ -1,5 +1,6 @@
 //! What a worker knows about each session's device: its last message, and its open problem. Pure.
 
+use crate::codec::packet::Publish;
 use crate::connection_history::truncate;
 use crate::loss_reason::{LossReason, Recovery};
 use crate::session::SessionSlot;
@@ -43,11 +44,13 @@ impl Problem {
         self.reason.recovery() != Recovery::Publish || self.topic.as_deref() == topic.map(truncate)
     }
 
+    /// If the commit then refuses the message, the loss is recorded again.
     #[cold]
-    fn record_success(&mut self, topic: &str, is_stored: bool) {
+    fn record_success(&mut self, publish: &Publish<'_>) {
+        let is_same_topic = self.topic.as_deref() == Some(truncate(publish.topic));
         self.has_succeeded |= match self.reason.recovery() {
-            Recovery::Store => is_stored,
-            Recovery::Publish => self.concerns(Some(topic)),
+            Recovery::Store => is_same_topic || publish.packet_id.is_some(),
+            Recovery::Publish => is_same_topic,
             _ => false,
         };
     }
@@ -119,19 +122,18 @@ impl Activities {
         self.get(slot)?.published_at()
     }
 
-    /// Notes an accepted message. `is_stored`: no commit can refuse it any more.
+    /// Notes an accepted message.
     #[inline(always)]
     pub(in crate::engine) fn record_accepted(
         &mut self,
         now: Millis,
         slot: SessionSlot,
-        topic: &str,
-        is_stored: bool,
+        publish: &Publish<'_>,
     ) {
         if let Some(activity) = self.0.get_mut(slot as usize) {
             activity.published_at = now;
             if let Some(problem) = &mut activity.problem {
-                problem.record_success(topic, is_stored);
+                problem.record_success(publish);
             }
         }
     }
@@ -141,13 +143,6 @@ impl Activities {
         if let Some(problem) = self.0.get_mut(slot as usize).and_then(|it| it.problem.as_mut()) {
             problem.has_succeeded |= problem.reason.recovery() == Recovery::Subscribe
                 && filters.iter().any(|it| problem.topic.as_deref() == Some(truncate(it)));
-        }
-    }
-
-    /// Notes a committed message.
-    pub(in crate::engine) fn record_stored(&mut self, slot: SessionSlot) {
-        if let Some(problem) = self.0.get_mut(slot as usize).and_then(|it| it.problem.as_mut()) {
-            problem.has_succeeded |= problem.reason.recovery() == Recovery::Store;
         }
     }
 }

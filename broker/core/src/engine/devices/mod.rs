@@ -2,7 +2,7 @@
 
 mod activity;
 mod reconcile;
-mod refusals;
+pub(super) mod refusals;
 
 use std::sync::Arc;
 

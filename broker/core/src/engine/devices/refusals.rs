@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use broker_admin_api::RefusalKind;
 use broker_policy::Authorizer;
+use broker_policy::realm::login_name;
 
 use super::activity::{Problem, REPEAT_MILLIS};
 use super::device_report;
@@ -13,6 +14,7 @@ use crate::connection_history::truncate;
 use crate::engine::RejectedClient;
 use crate::engine::split_borrows::Devices;
 use crate::loss_reason::{LossReason, Recovery};
+use crate::router::Author;
 use crate::session::{Session, SessionSlot};
 use crate::state::{DeviceChange, DeviceReport};
 use crate::types::{ClientId, Millis};
@@ -27,7 +29,12 @@ const BRIDGE_STATE_PREFIX: &str = "$SYS/broker/connection/";
 
 impl Problem {
     /// Whether the operation that failed has succeeded since.
-    pub(super) fn is_solved(&self, session: &Session, connection: &Connection) -> bool {
+    pub(super) fn is_solved(
+        &self,
+        now: Millis,
+        session: &Session,
+        connection: &Connection,
+    ) -> bool {
         let topic = self.topic.as_deref().unwrap_or_default();
         match self.reason.recovery() {
             Recovery::Publish | Recovery::Store => self.has_succeeded,
@@ -41,6 +48,7 @@ impl Problem {
                         .denied_action()
                         .is_none_or(|it| session.authorizer.allows(it, topic))
             }
+            Recovery::Time => now.since(self.at) >= REPEAT_MILLIS,
             Recovery::Resume => !connection.pauses.contains(PauseReason::RateLimit),
             Recovery::Reconnect => false,
         }
@@ -48,7 +56,11 @@ impl Problem {
 }
 
 /// The ACL that denies a topic. Empty if the topic is reserved, or an identity provider has decided.
-fn deciding_acl(authorizer: &Authorizer, reason: LossReason, topic: Option<&str>) -> String {
+pub(in crate::engine) fn deciding_acl(
+    authorizer: &Authorizer,
+    reason: LossReason,
+    topic: Option<&str>,
+) -> String {
     let explanation = reason.denied_action().zip(topic).map(|it| authorizer.explain(it.0, it.1));
     explanation.filter(|it| !it.is_allowed).map(|it| it.to_string()).unwrap_or_default()
 }
@@ -127,17 +139,16 @@ impl Devices<'_> {
     /// has its client ID by now.
     pub(in crate::engine) fn report_loss_of(
         &mut self,
-        client_id: &ClientId,
-        is_user: impl Fn(Option<&str>) -> bool,
+        Author { client_id, username }: Author<'_>,
         reason: LossReason,
         details: (Option<&str>, &str),
     ) {
         if self.records_refusals()
             && self.has_capacity(reason)
-            && let Some(device) = self.durable.store().and_then(|it| it.device(client_id.as_str()))
-            && is_user(device.username.as_deref())
+            && let Some(device) = self.durable.store().and_then(|it| it.device(client_id))
+            && device.username.as_deref() == login_name(username)
         {
-            let client = (client_id.clone(), device.username.map(Arc::from));
+            let client = (ClientId::new(client_id), device.username.map(Arc::from));
             self.push_refusal(client, None, reason, details);
         }
     }
@@ -181,7 +192,8 @@ impl Devices<'_> {
         };
         let is_forgotten = problem.reason.recovery() != Recovery::Subscribe
             && activity.published_at() > Some(problem.at.plus(FORGOTTEN_MILLIS));
-        let is_solved = |connection| problem.at <= before && problem.is_solved(session, connection);
+        let is_solved =
+            |connection| problem.at <= before && problem.is_solved(now, session, connection);
         if !is_forgotten && !self.connections.of_session(session).is_some_and(is_solved) {
             return false;
         }
@@ -191,7 +203,7 @@ impl Devices<'_> {
         let report = device_report(session, change).filter(|_| self.tracks_activity());
         self.durable.devices.pending.extend(report);
         let is_open = |it: &Problem| {
-            self.connections.of_session(session).is_some_and(|on| !it.is_solved(session, on))
+            self.connections.of_session(session).is_some_and(|on| !it.is_solved(now, session, on))
         };
         let Some(earlier) = displaced.filter(|it| is_open(it)) else {
             return true;

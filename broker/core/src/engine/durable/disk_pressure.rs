@@ -9,7 +9,7 @@ use crate::codec::ReasonCode;
 use crate::codec::packet::Publish;
 use crate::connection::{PendingConnect, slot_of};
 use crate::engine::split_borrows::{DiskChecks, Proposals};
-use crate::engine::{DropReason, Engine, ProposalId};
+use crate::engine::{Engine, ProposalId};
 use crate::session::{SessionSlot, Subscription};
 use crate::state::{DiskUse, ENTRY_BYTES, ReaderState, WillStorage, subscription_bytes};
 use crate::types::{ConnectionId, Millis, PacketId, QoS};
@@ -153,7 +153,7 @@ impl Proposals<'_> {
         {
             return None;
         }
-        self.counters.dropped.count(DropReason::DiskFull);
+        self.counters.dropped.disk_full += 1;
         self.failed_proposal(now, DISK_FULL)
     }
 

@@ -8,9 +8,9 @@ use super::{CommitLevel, Completion, DiskSpace, RaftAccess};
 use crate::cluster_state::Feature;
 use crate::codec::packet::Publish;
 use crate::connection::PauseReason;
+use crate::engine::Engine;
 use crate::engine::publish::expiry;
 use crate::engine::split_borrows::Feeds;
-use crate::engine::{DropReason, Engine};
 use crate::feed::{EVENTS_PREFIX, Stamp};
 use crate::router::{Message, Route};
 use crate::session::SessionSlot;
@@ -48,7 +48,7 @@ impl Engine {
     /// Handles the outcome of a fire-and-forget proposal.
     pub(super) fn on_feed_result(&mut self, now: Millis, bytes: usize, result: ProposalResult) {
         if super::retry::needs_retry(result) {
-            self.counters.dropped.count(DropReason::QueueFull);
+            self.counters.dropped.queue_full += 1;
         }
         let Some(durable) = self.durable.get_mut() else { return };
         durable.feed_proposals.offered_bytes -= bytes;
@@ -162,10 +162,12 @@ impl Feeds<'_> {
     ) {
         if space == DiskSpace::Unreserved && self.durable.store().is_some_and(|it| it.is_disk_low())
         {
-            return self.counters.dropped.count(DropReason::DiskFull);
+            self.counters.dropped.disk_full += 1;
+            return;
         }
         let Ok(message) = Message::new(publish, expiry(stamp.received_at, publish)) else {
-            return self.counters.dropped.count(DropReason::TooLarge);
+            self.counters.dropped.too_large += 1;
+            return;
         };
         let wait = self.durable.track_feed_proposal(&message);
         let message = MessageForm::of(&message);

@@ -9,8 +9,9 @@ use crate::codec::packet::{Packet, Publish, PublishAck};
 use crate::connection::slot_of;
 use crate::engine::publish::expiry;
 use crate::engine::reason::of_caller;
+use crate::engine::reason::of_limit;
 use crate::engine::split_borrows::Outputs;
-use crate::engine::{DropReason, Engine, REPEATED};
+use crate::engine::{Engine, REPEATED};
 use crate::router::{Message, Presence, Route};
 use crate::session::SessionSlot;
 use crate::state::{IdempotencyKey, KeyOutcome, KeyedForm, MessageForm, Operation};
@@ -61,9 +62,9 @@ impl Engine {
                 let wait = Completion::Keyed(connection, packet_id, is_wanted);
                 self.durable.push_operation(&operation, wait, CommitLevel::AppliedHere);
             }
-            Err(reason) => {
-                let text = matches!(reason, DropReason::DiskFull).then_some(DISK_FULL);
-                self.counters.dropped.count(reason);
+            Err(why) => {
+                self.deliveries().record_refusal(now, connection, why);
+                let text = (why == DISK_FULL).then_some(why);
                 self.outputs().send_keyed_puback(
                     connection,
                     packet_id,
@@ -75,19 +76,21 @@ impl Engine {
         self.router.put_route(route);
     }
 
-    /// The stored form of the message, if there is capacity for it.
+    /// The stored form of the message, or why there is no capacity for it.
     fn keyed_message(
         &mut self,
         now: Millis,
         keyed: KeyedPublisher,
         publish: &Publish<'_>,
         is_queued: bool,
-    ) -> Result<Message, DropReason> {
+    ) -> Result<Message, &'static str> {
         if self.disk_checks().lacks_disk_space(now, publish) {
-            return Err(DropReason::DiskFull);
+            self.counters.dropped.disk_full += 1;
+            return Err(DISK_FULL);
         }
         if self.backpressure().is_refused_in_memory(publish) {
-            return Err(DropReason::QueueFull);
+            self.counters.dropped.queue_full += 1;
+            return Err(of_limit::QUEUE);
         }
         let mut proposals = self.proposals();
         let message = if publish.retain {
@@ -101,9 +104,11 @@ impl Engine {
         };
         let to_retain = message.as_ref().filter(|_| publish.retain);
         if is_queued && !proposals.durable.has_capacity(proposals.config, to_retain) {
-            return Err(DropReason::QueueFull);
+            self.counters.dropped.queue_full += 1;
+            return Err(of_limit::ALL_QUEUES);
         }
-        message.ok_or(DropReason::TooLarge)
+        self.counters.dropped.too_large += u64::from(message.is_none());
+        message.ok_or("the message is too large to store")
     }
 }
 

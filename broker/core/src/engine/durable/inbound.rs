@@ -2,14 +2,13 @@
 
 use super::super::output_buffers::AckPacket;
 use super::super::publish::{Publisher, expiry};
-use super::super::{DropReason, Engine, EngineConfig, ProposalId};
+use super::super::{EngineConfig, ProposalId};
 use super::{CommitLevel, Completion, DISK_FULL, DiskSpace, DurableRecipients};
 use crate::budget::Load;
 use crate::cluster_state::Feature;
 use crate::codec::ReasonCode;
 use crate::codec::packet::Publish;
 use crate::connection::slot_of;
-use crate::engine::Effect;
 use crate::engine::Profile;
 use crate::engine::durable::RaftAccess;
 use crate::engine::losses::Lost;
@@ -21,7 +20,7 @@ use crate::loss_reason::LossReason;
 use crate::router::{Author, Message, Route};
 use crate::session::SessionSlot;
 use crate::state::{
-    ALL_SHARDS, DelayForm, Drops, MessageForm, Operation, PublisherForm, SessionRef, StampedForm,
+    ALL_SHARDS, DelayForm, MessageForm, Operation, PublisherForm, SessionRef, StampedForm,
 };
 use crate::types::{ConnectionId, Millis, PacketId, QoS};
 
@@ -49,31 +48,6 @@ pub(in crate::engine) struct Proposed {
     pub(in crate::engine) proposal: Option<ProposalId>,
     /// Durable sessions miss the message because their combined queue limit is reached.
     pub(in crate::engine) is_full: bool,
-}
-
-impl Engine {
-    /// Counts the messages that the replicated state dropped from this node's proposals.
-    pub fn count_drops(&mut self, drops: &Drops) {
-        let dropped = &mut self.counters.dropped;
-        dropped.queue_full += drops.queue_full;
-        dropped.publish_denied += drops.publish_denied - drops.denied.len() as u64;
-        dropped.expired += drops.expired;
-        dropped.session_ended += drops.session_ended;
-        self.counters.limits.retained += drops.not_retained;
-        self.deliveries().emit_state_drops(&drops.undelivered);
-        for client_id in &drops.dropping {
-            self.devices().report_loss_of(client_id, |_| true, LossReason::QueueFull, (None, ""));
-            self.effects.push(Effect::Dropping { client_id: client_id.clone() });
-        }
-        for (client_id, username, topic) in &drops.denied {
-            self.deliveries().record_deferred_loss(
-                (client_id.as_str(), username.as_deref()),
-                LossReason::WillDenied,
-                topic,
-                "",
-            );
-        }
-    }
 }
 
 impl Proposals<'_> {
@@ -152,7 +126,7 @@ impl Proposals<'_> {
         let is_remembered = published.packet_id.is_some() && key.is_some();
         let is_retained = published.is_retained && !is_full;
         if is_full {
-            self.counters.dropped.count(DropReason::QueueFull);
+            self.counters.dropped.queue_full += 1;
             *for_state = DurableRecipients::NONE;
         }
         // An MQTT 5.0 publisher learns of a rejection and may retry, so nothing must store the message.

@@ -2,7 +2,7 @@
 
 use super::super::close::WillAction;
 use super::super::output_buffers::AckPacket;
-use super::super::{Claim, DropReason, Engine, Profile, ProposalId, SessionsOutcome};
+use super::super::{Claim, Engine, Profile, ProposalId, SessionsOutcome};
 use super::attach::PendingAttach;
 use super::retry::PendingDetach;
 use super::subscribe::{DurableSubscribe, DurableUnsubscribe};
@@ -217,7 +217,7 @@ impl Engine {
             Completion::Delay(proposal) => {
                 use ProposalResult::{Full, Refused, Unavailable};
                 if matches!(result, Full | Refused | Unavailable) {
-                    self.counters.dropped.count(DropReason::DelayedRefused);
+                    self.counters.dropped.delayed_refused += 1;
                 }
                 // With `whenFull: Refuse`, the store reports its limit as a full queue.
                 let is_limit = why_refused == of_limit::QUEUE;
@@ -272,15 +272,11 @@ impl Engine {
         let is_v5 = self.connections.get(id).is_some_and(|it| it.version.is_v5());
         // Mosquitto does not report full subscriber queues to publishers.
         let reports_full = is_v5 && self.config.mqtt.profile != Profile::Mosquitto;
-        if is_refused || result == ProposalResult::Done {
-            // A queue that drops an acknowledged message is its subscriber's problem.
-            let is_dropped =
-                result == ProposalResult::Full && !reports_full && why_refused == of_limit::QUEUE;
-            self.deliveries().record_commit(
-                now,
-                id,
-                (is_refused && !is_dropped).then_some(why_refused),
-            );
+        // A queue that drops an acknowledged message is its subscriber's problem.
+        let is_dropped =
+            result == ProposalResult::Full && !reports_full && why_refused == of_limit::QUEUE;
+        if is_refused && !is_dropped {
+            self.deliveries().record_refusal(now, id, why_refused);
         }
         let Some(connection) = self.connections.get_mut(id) else { return };
         let kind = connection.pending_acks.as_ref().and_then(|acks| acks.kind_of(proposal));

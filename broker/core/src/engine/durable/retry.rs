@@ -9,7 +9,7 @@ use super::outcomes::ProposalResult;
 use super::{CommitLevel, Completion};
 use crate::engine::durable::RaftAccess;
 use crate::engine::split_borrows::Proposals;
-use crate::engine::{Claim, DropReason, Engine};
+use crate::engine::{Claim, Engine};
 use crate::session::{RetainedCursor, SessionSlot};
 use crate::state::{Operation, SessionRef};
 use crate::types::{ClientId, Millis};
@@ -241,7 +241,8 @@ impl Proposals<'_> {
         let Some(durable) = self.durable.get_mut().filter(|_| needs_retry(result)) else { return };
         let (operations, bytes) = &mut durable.retries.accepted;
         if *bytes >= ACCEPTED_BYTES_MAX {
-            return self.counters.dropped.count(DropReason::QueueFull);
+            self.counters.dropped.queue_full += 1;
+            return;
         }
         *bytes += operation.len();
         operations.push(operation);

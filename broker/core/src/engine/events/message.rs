@@ -1,4 +1,4 @@
-//! Events for messages that are dropped, expire or fail schema validation.
+//! Events for messages that are dropped, expire or fail schema validation, and for other losses.
 
 use broker_policy::external_user::displayed_username;
 use data_encoding::HEXLOWER;
@@ -8,12 +8,14 @@ use super::client::snake_case;
 use super::{ACKED_TOPIC, DELIVERED_TOPIC, Event, event_payload, without_nulls};
 use crate::codec::ReasonCode;
 use crate::codec::packet::{Publish, PublishProperties};
+use crate::connection_history::truncate;
+use crate::engine::devices::refusals::deciding_acl;
 use crate::engine::durable::RaftAccess;
+use crate::engine::losses::Affected;
 use crate::engine::publish::CONTROL_PREFIX;
 use crate::engine::split_borrows::{Deliveries, Feeds};
 use crate::feed::Stamp;
 use crate::loss_reason::LossReason;
-
 use crate::router::Author;
 use crate::session::SessionSlot;
 use crate::state::{Selection, UNDELIVERED_TOPIC, Undelivered};
@@ -60,6 +62,39 @@ impl Feeds<'_> {
             self.durable.emit(Event::MessageDropped, stamp, drop_fields(publish, &reason));
             self.propose_client_events(slot);
         }
+    }
+
+    /// Emits the event for any loss.
+    pub(in crate::engine) fn emit_client_problem(
+        &mut self,
+        now: Millis,
+        client: Affected<'_>,
+        reason: LossReason,
+        topic: Option<&str>,
+        detail: &str,
+    ) {
+        if !self.durable.wants_event(Event::Problem) || !self.durable.has_event_capacity() {
+            return;
+        }
+        let mut rule = detail.to_owned();
+        let stamp = match client {
+            Affected::Session(slot) => {
+                if let Some(session) = self.sessions.get(slot).filter(|_| detail.is_empty()) {
+                    rule = deciding_acl(&session.authorizer, reason, topic);
+                }
+                self.origin_stamp(now, slot)
+            }
+            Affected::Client(it) => Stamp::of(now, it.client_id, it.username),
+            Affected::Rejected(it) => {
+                let client_id = truncate(it.client_id.unwrap_or_default());
+                Stamp {
+                    address: it.address,
+                    ..Stamp::of(now, client_id, it.username.map(truncate))
+                }
+            }
+        };
+        let fields = json!({"reason": reason.name(), "topic": topic.map(truncate), "detail": rule});
+        self.durable.emit(Event::Problem, Stamp { from_bridge: false, ..stamp }, fields);
     }
 }
 

@@ -53,10 +53,12 @@ pub(super) enum Event {
     Acked,
     /// An in-memory session ends. The replicated state reports durable ones.
     SessionEnded,
+    /// A client has a drop, a refusal or a forced disconnect.
+    Problem,
 }
 
 /// The topic and the field `event` of each kind, in the order of [`Event`].
-const NAMES: [(&str, &str); 12] = [
+const NAMES: [(&str, &str); 13] = [
     (CONNECTED_TOPIC, "client.connected"),
     (DISCONNECTED_TOPIC, "client.disconnected"),
     ("$events/client_connack", "client.connack"),
@@ -69,6 +71,7 @@ const NAMES: [(&str, &str); 12] = [
     (DELIVERED_TOPIC, "message.delivered"),
     (ACKED_TOPIC, "message.acked"),
     (SESSION_ENDED_TOPIC, "session.ended"),
+    ("$events/client_problem", "client.problem"),
 ];
 
 /// The events of the current iteration, and the event kinds that feeds subscribe to.

@@ -118,15 +118,15 @@ impl Engine {
             return self.send_pending(now, session);
         }
         let loss = match hook_result.refusal() {
-            // A discard is not an error.
-            Some((code, why)) => {
-                Some((code.is_error().then_some(LossReason::ExtensionWithheld), why.redacted()))
+            Some((code, why)) if code.is_error() => {
+                Some((LossReason::ExtensionWithheld, why.redacted()))
             }
+            Some((_, why)) => Some((LossReason::DeliveryDiscarded, why.redacted())),
             None if !client.authorizer.allows(Action::Receive, held.message.topic()) => {
-                Some((Some(LossReason::ReceiveDenied), ""))
+                Some((LossReason::ReceiveDenied, ""))
             }
             None if held.message.expires_at() <= now && !header.dup => {
-                Some((Some(LossReason::Expired), ""))
+                Some((LossReason::Expired, ""))
             }
             None => None,
         };
@@ -139,15 +139,9 @@ impl Engine {
         outgoing.set_author(held.message.author());
         (outgoing.share, outgoing.hook_stage) =
             (held.share.clone().filter(|it| ReaderTag::is_tag(it)), HookStage::Released);
-        match loss {
-            Some((Some(reason), why)) => {
-                let lost = Lost::Outbound(&publish, held.message.author());
-                self.deliveries().record_loss(now, session, reason, lost, why);
-            }
-            Some((None, why)) => {
-                self.outputs().tap(|tap| tap.trace_skipped(session, &publish, why))
-            }
-            None => {}
+        if let Some((reason, why)) = loss {
+            let lost = Lost::Outbound(&publish, held.message.author());
+            self.deliveries().record_loss(now, session, reason, lost, why);
         }
         let is_sent = loss.is_none()
             && self.deliveries().send_publish(now, slot, &mut outgoing, header, &held.ids)

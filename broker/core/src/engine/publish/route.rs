@@ -3,10 +3,10 @@
 
 use std::sync::Arc;
 
+use super::super::Engine;
 use super::super::durable::{DiskSpace, DurableRecipients, Proposed, Published};
 use super::super::outgoing::{Outgoing, seconds_left};
 use super::super::reason::of_limit;
-use super::super::{DropReason, Engine};
 use super::{Outcome, expiry};
 use crate::codec::ReasonCode;
 use crate::codec::packet::Publish;
@@ -14,7 +14,6 @@ use crate::engine::split_borrows::{Feeds, Proposals, Sequencing};
 use crate::engine::trace::Source;
 use crate::forward_batch_format::{Mark, visit_batch};
 use crate::interest::Destination;
-use crate::loss_reason::LossReason;
 use crate::message_store::Health;
 use crate::router::{Route, hash_topic};
 use crate::session::{SessionSlot, Sessions, share_tag};
@@ -287,8 +286,7 @@ impl Engine {
                 self.route(now, &publish, Publisher::disconnected(client_id), scope(served));
             }
             LiveAudience::Group(_) if expires_at <= now => {
-                self.counters.dropped.count(DropReason::Expired);
-                self.outputs().tap(|tap| tap.trace_loss(None, &publish, LossReason::Expired, ""));
+                self.deliveries().record_group_expiry(&publish);
             }
             LiveAudience::Group(tag) if share_tag::split(tag).1.is_some() => {
                 self.connections
@@ -301,8 +299,7 @@ impl Engine {
                 if self.sharing().deliver_delegated(now, &mut outgoing, key, &route) {
                     self.counters.shared_redispatched += 1;
                 } else {
-                    self.counters.dropped.count(DropReason::NoSharedMember);
-                    self.outputs().tap(|tap| tap.trace_no_member(&publish, key));
+                    self.deliveries().record_no_member(&publish, key);
                 }
                 self.durable.propose_acked_message(&message, &outgoing.stored_for);
                 self.router.put_route(route);

@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use super::Choice;
+use crate::engine::Destination;
 use crate::engine::outgoing::Outgoing;
 use crate::engine::split_borrows::Sharing;
-use crate::engine::{Destination, DropReason};
 use crate::router::{Route, SharedRoute};
 use crate::session::SessionSlot;
 use crate::types::Millis;
@@ -54,7 +54,7 @@ impl Sharing<'_> {
             if let Some((group, choice)) = group.zip(choice) {
                 self.deliver_to_member(now, outgoing, group, choice, 0);
             } else if !self.deliver_delegated(now, outgoing, key, route) {
-                self.counters.dropped.count(DropReason::NoSharedMember);
+                self.deliveries().record_no_member(outgoing.publish, key);
             }
         }
     }

@@ -21,11 +21,10 @@ pub(super) use held::HeldMember;
 use self::member_ranking::Readiness;
 use super::outgoing::Outgoing;
 use super::publish::{Publisher, Scope};
-use super::{Destination, DropReason, SharedSubscriptionStrategy as Strategy};
+use super::{Destination, SharedSubscriptionStrategy as Strategy};
 use crate::budget::Load;
 use crate::engine::split_borrows::{Deliveries, Registry, Sharing};
 use crate::forward_batch_format::{HOPS_MAX, Shared};
-use crate::loss_reason::LossReason;
 use crate::router::{GroupIndex, MemberPlace, Presence, Route, SharedRoute, Target, scale};
 use crate::session::share_tag;
 use crate::state::{DurableGroup, Pick, SessionLimits};
@@ -92,10 +91,7 @@ impl Sharing<'_> {
     ) {
         let publish = outgoing.publish;
         if outgoing.expires_at <= now {
-            self.counters.dropped.count(DropReason::Expired);
-            return self
-                .outputs()
-                .tap(|tap| tap.trace_loss(None, publish, LossReason::Expired, ""));
+            return self.deliveries().record_group_expiry(publish);
         }
         let (key, offers) = share_tag::split(shared.filter);
         let group = route.groups.iter().find(|group| *group.key == *key);
@@ -106,24 +102,21 @@ impl Sharing<'_> {
             if publish.qos != QoS::AtMostOnce && self.deliver_delegated(now, outgoing, key, route) {
                 return;
             }
-            self.counters.dropped.count(DropReason::NoSharedMember);
-            return self.outputs().tap(|tap| tap.trace_no_member(publish, shared.filter));
+            return self.deliveries().record_no_member(publish, shared.filter);
         };
         let candidates = Candidates::new(group, route, outgoing.publish.qos, route.hash);
         if let Some(source) = source.filter(|_| shared.hops == 0) {
             self.on_turn_received(now, group, source, shared.turns_kept);
         }
         let choice = self.choose_local_member(candidates, shared.position, shared.hops);
-        if choice.is_none() {
-            self.outputs().tap(|tap| tap.trace_no_member(publish, shared.filter));
-        }
         match choice {
             Some(choice) => self.deliver_to_member(now, outgoing, group, choice, shared.hops + 1),
             None if group.denied > 0 => {
                 self.counters.dropped.receive_denied += 1;
+                self.outputs().tap(|tap| tap.trace_no_member(publish, shared.filter));
                 self.connections.decline(now, Some(&group.key), || outgoing.stored_message());
             }
-            None => self.counters.dropped.count(DropReason::NoSharedMember),
+            None => self.deliveries().record_no_member(publish, shared.filter),
         }
     }
 

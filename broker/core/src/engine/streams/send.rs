@@ -255,7 +255,13 @@ impl Proposals<'_> {
         } else if !dup
             && self.durable.store()?.streams().is_too_old(&state.selection.stream, id, now)
         {
-            self.counters.dropped.expired += 1;
+            self.deliveries().record_loss(
+                now,
+                slot,
+                LossReason::Expired,
+                Lost::Other(Some(publish.topic)),
+                "",
+            );
             return None;
         }
         if may_read(permissions, self.connections.of_session(session), state, id) {

@@ -103,7 +103,7 @@ impl Rig {
         self.engine.on_batch_committed(now, proposal, SessionsOutcome::Applied(applied.outcomes));
         let here: Vec<ClientId> = here.into_iter().map(|ready| ready.client_id).collect();
         self.engine.wake_sessions(now, Some(&here));
-        self.engine.count_drops(&applied.drops);
+        self.engine.record_drops(now, &applied.drops);
         self.engine.publish_local(now, &applied.live);
         for live in applied.live {
             self.engine.publish_live(now, &live);

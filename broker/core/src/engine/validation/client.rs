@@ -43,7 +43,7 @@ impl Engine {
         let outcome =
             self.route_publish(now, session, &validated, route, validated.topic == publish.topic);
         self.publish_copies(now, session, &decision);
-        self.durable.devices.activity.record_accepted(now, session, publish.topic, false);
+        self.deliveries().record_accepted(now, session, publish);
         // Rules must not see what a hook has removed.
         self.deliveries().record_publish(now, session, &validated, outcome.verdict());
         Some(outcome)

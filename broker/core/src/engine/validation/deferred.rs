@@ -176,12 +176,7 @@ impl Engine {
             MessageAction::Refuse | MessageAction::Disconnect | MessageAction::Retry => {
                 let ((loss, action), why) =
                     (super::loss_of(&decision), || decision.reason().to_string());
-                self.deliveries().record_deferred_loss(
-                    (author.client_id, author.username),
-                    loss,
-                    publish.topic,
-                    &why(),
-                );
+                self.deliveries().record_deferred_loss(now, author, loss, (publish.topic, &why()));
                 self.outputs().tap(|tap| tap.trace_validated(source, publish, action, why));
             }
         }

@@ -18,6 +18,7 @@ use crate::admin_scan::DelayedKey;
 use crate::budget::{Budget, Load, Owner, Owners};
 use crate::cluster_state::Feature;
 use crate::feed::Stamp;
+use crate::loss_reason::LossReason;
 use crate::personal_data::{has_topic, is_user};
 use crate::router::Message;
 use crate::sorted_list::Sorted;
@@ -362,7 +363,12 @@ impl Applier<'_> {
             }
             let is_admitted = self.context.policy.admits(username.as_deref(), client_id.as_str());
             if is_admitted.is_err() {
-                self.applied.drops.publish_denied += 1;
+                self.applied.drops.add_deferred(
+                    client_id,
+                    username,
+                    LossReason::WillDenied,
+                    &message,
+                );
                 continue;
             }
             let expires_at = message.expires_at();

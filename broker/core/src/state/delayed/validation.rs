@@ -10,6 +10,7 @@ use std::task::Waker;
 use super::DelayedEntry;
 use crate::cluster_state::Feature;
 use crate::feed::Stamp;
+use crate::loss_reason::LossReason;
 use crate::router::Message;
 use crate::state::{Applier, MessageForm, OperationOutcome, ReplicatedState, lock};
 use crate::types::{ClientId, Millis};
@@ -147,8 +148,17 @@ impl Applier<'_> {
         let Some(held) = self.bookkeeping.delayed.take_unvalidated(number) else {
             return OperationOutcome::Stale;
         };
-        self.applied.drops.expired +=
-            u64::from(!is_passed && held.message.expires_at() <= self.now);
+        if !is_passed && held.message.expires_at() <= self.now {
+            self.applied.drops.expired += 1;
+        } else if !is_passed && others.is_empty() {
+            let (client_id, username) = (held.client_id.clone(), held.username.clone());
+            self.applied.drops.add_deferred(
+                client_id,
+                username,
+                LossReason::WillRejected,
+                &held.message,
+            );
+        }
         let original = is_passed.then(|| Message::clone(&held.message));
         let messages =
             Vec::from_iter(original.into_iter().chain(others.iter().map(MessageForm::to_message)));

@@ -94,7 +94,7 @@ fn a_verdict_drops_a_due_message_or_publishes_another_in_its_place() {
     }
     let (first, last) = machine.store.unvalidated_numbers().unwrap();
     let other = message("checked/b", "other", QoS::AtLeastOnce);
-    machine.run(&[
+    let result = machine.run(&[
         Operation::Validated { number: first, is_passed: false, others: Vec::new() },
         Operation::Validated {
             number: last,
@@ -102,6 +102,8 @@ fn a_verdict_drops_a_due_message_or_publishes_another_in_its_place() {
             others: vec![MessageForm::of(&other)],
         },
     ]);
+    let losses = result.drops.clients.iter().map(|it| (it.client_id.as_str(), it.reason.name()));
+    assert_eq!(Vec::from_iter(losses), [("device", "will_rejected")]);
     assert_eq!(machine.payloads("reader"), ["other"]);
     assert!(waiting(&machine).is_empty());
 }

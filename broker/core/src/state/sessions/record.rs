@@ -113,7 +113,7 @@ pub(in crate::state) struct SessionRecord {
     pub(in crate::state) notified_at: u32,
     /// Reset when its user or its subscriptions change. Not replicated.
     pub(in crate::state) checked: Checked,
-    /// Whether messages were dropped since the queue was last empty. Not replicated.
+    /// Whether messages were dropped or refused since the queue was last empty. Not replicated.
     pub(in crate::state) is_dropping: bool,
     /// Messages dropped because the queue was full. Not replicated.
     pub(in crate::state) dropped_full: u32,

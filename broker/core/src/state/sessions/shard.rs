@@ -289,9 +289,7 @@ pub(super) fn enqueue_entry(
                     [incoming.message],
                     LossReason::QueueFull,
                 );
-                if !std::mem::replace(&mut record.is_dropping, true) {
-                    applied.drops.dropping.push(record.client_id.clone());
-                }
+                applied.drops.add_full_queue(record);
             }
             return;
         }

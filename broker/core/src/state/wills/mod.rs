@@ -21,6 +21,7 @@ use super::{
     lock,
 };
 use crate::budget::{Holding, Load};
+use crate::loss_reason::LossReason;
 use crate::personal_data::is_user;
 use crate::router::Message;
 use crate::types::{Claim, ClientId, NodeId};
@@ -259,7 +260,12 @@ impl Applier<'_> {
                     will,
                 });
             } else {
-                self.applied.drops.publish_denied += 1;
+                self.applied.drops.add_deferred(
+                    ClientId::new(client_id),
+                    username,
+                    LossReason::WillDenied,
+                    &message,
+                );
             }
         }
         Some(holder)

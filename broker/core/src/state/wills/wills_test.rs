@@ -105,7 +105,7 @@ fn an_orphaned_will_uses_the_permissions_in_effect_when_it_is_due() {
     machine.keep_many("a", 1);
     machine.policy = broker_policy::Policy::from_records([]).unwrap();
     let applied = machine.run(&[GONE, Operation::Will(WillOperation::PublishOrphans)]);
-    assert_eq!((applied.live.len(), applied.drops.publish_denied), (0, 1));
+    assert_eq!((applied.live.len(), applied.drops.clients.len()), (0, 1));
 }
 
 #[test]

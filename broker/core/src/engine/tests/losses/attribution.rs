@@ -138,3 +138,70 @@ fn messages_that_end_with_their_session_are_counted() {
         assert_eq!(rig.engine.counters().dropped.session_ended, 3, "durable: {is_durable}");
     }
 }
+
+#[test]
+fn a_will_that_is_discarded_with_its_user_is_counted_and_logged() {
+    for is_durable in [false, true] {
+        let mut fleet = Fleet::new(is_durable);
+        fleet.rig.commit_policy(policy(&["bob"], &[]));
+        assert_eq!(fleet.refusal().as_deref(), Some("access_revoked"), "durable: {is_durable}");
+        assert_eq!(fleet.rig.engine.counters().dropped.publish_denied, 1, "durable: {is_durable}");
+        let is_will =
+            |it: &Effect| matches!(it, Effect::Loss { reason: LossReason::WillDenied, .. });
+        assert!(fleet.rig.effects.iter().any(is_will), "durable: {is_durable}");
+    }
+}
+
+#[test]
+fn a_will_that_the_full_retained_store_does_not_keep_is_counted() {
+    let mut rig = Rig::durable();
+    let will = Some(Will { retain: true, ..will("last", 0) });
+    let pump = rig.connect(Connect { will, ..returning("pump") });
+    rig.state.as_mut().unwrap().is_retained_full = true;
+    rig.lose(pump);
+    assert_eq!(rig.engine.counters().limits.retained, 1);
+}
+
+#[test]
+fn heartbeats_do_not_end_a_problem_that_they_cannot_have() {
+    for reason in [
+        LossReason::LimitReached,
+        LossReason::DelayedRejected,
+        LossReason::DeliveryTooLarge,
+        LossReason::ExtensionWithheld,
+    ] {
+        let mut fleet = Fleet::new(false);
+        fleet.act_as_publisher(reason, true);
+        fleet.rig.send(fleet.device, &Packet::Publish(publish("other", AtMostOnce, 0, "1")));
+        fleet.down("down/b", AtMostOnce, "1");
+        assert_eq!(fleet.refusal().as_deref(), Some(reason.name()));
+    }
+}
+
+#[test]
+fn a_queue_that_refuses_publishers_is_blamed_on_its_subscriber_until_it_drains() {
+    for is_durable in [false, true] {
+        let mut rig = Rig::durable_with(config(100).with(|it| {
+            (it.sessions.inflight_max, it.sessions.queued_messages_max) = (1, 1);
+            it.sessions.when_full = broker_config::SessionWhenFull::Refuse;
+        }));
+        let limits = &mut rig.state.as_mut().unwrap().limits;
+        (limits.in_flight_max, limits.messages_max, limits.refuses) = (1, 1, true);
+        let slow = rig.connect(if is_durable { returning("slow") } else { connect("slow") });
+        rig.subscribe(slow, "t", AtLeastOnce);
+        let pump = rig.client("pump");
+        rig.wait(SETTLED);
+        (1..=4).for_each(|id| rig.send(pump, &Packet::Publish(publish("t", AtLeastOnce, id, "1"))));
+        let reason = |rig: &mut Rig, name| {
+            rig.wait(2 * SETTLED);
+            let device = rig.device(name);
+            device.refusal_reason.filter(|_| device.is_refusal_current)
+        };
+        assert_eq!(reason(&mut rig, "pump").as_deref(), Some("limit_reached"));
+        assert_eq!(reason(&mut rig, "slow").as_deref(), Some("queue_full"), "{is_durable}");
+        assert_eq!(rig.engine.counters().dropped.queue_full, 0);
+
+        read_all(&mut rig, slow);
+        assert_eq!(reason(&mut rig, "slow"), None, "durable: {is_durable}");
+    }
+}

@@ -13,16 +13,16 @@ use super::validation::ByPayload;
 use crate::codec::ReasonCode;
 use crate::codec::packet::*;
 use crate::engine::{
-    Counters, DelayedLimits, Effect, EngineConfig, ListenerMqtt, ListenerRates, RejectedClient,
-    SessionsOutcome,
+    Counters, DelayedLimits, DriverCause, Effect, EngineConfig, ListenerMqtt, ListenerRates,
+    RejectedClient, SessionsOutcome,
 };
 use crate::hooks::{EnabledHooks, HookCall, HookEvent, HookResult, Hooks};
 use crate::loss_reason::{LossReason, Recovery};
 use crate::retained::RetainedChange;
 use crate::router::Message;
 use crate::state::streams::{StreamOperation, StreamSpec};
-use crate::state::{DelayLimits, Operation};
-use crate::types::{ConnectionId, Millis, ProtocolVersion, QoS};
+use crate::state::{ClientLoss, DelayLimits, Drops, Operation};
+use crate::types::{ClientId, ConnectionId, Millis, ProtocolVersion, QoS};
 use crate::validation::{HookReason, Memory};
 
 /// Rejects or discards the messages under `hook/` whose payload says so.
@@ -49,6 +49,17 @@ impl Hooks for Judge {
             _ => HookResult::Pass,
         };
         (Some(result), 1)
+    }
+}
+
+/// Reads and acknowledges all that a client has been sent.
+fn read_all(rig: &mut Rig, client: ConnectionId) {
+    for _ in 0..4 {
+        for packet in rig.received(client).iter().filter(|it| it.starts_with("PUBLISH")) {
+            let id = packet.split(' ').find_map(|it| it.strip_prefix('#')?.parse().ok());
+            id.into_iter().for_each(|id| rig.send(client, &Packet::PubAck(ack(id))));
+        }
+        rig.settle();
     }
 }
 
@@ -135,17 +146,8 @@ impl Fleet {
         self.rig.bytes(self.backend);
     }
 
-    /// Reads and acknowledges all that the device has been sent.
     fn read(&mut self) {
-        for _ in 0..4 {
-            for packet in
-                self.rig.received(self.device).iter().filter(|it| it.starts_with("PUBLISH"))
-            {
-                let id = packet.split(' ').find_map(|it| it.strip_prefix('#')?.parse().ok());
-                id.into_iter().for_each(|id| self.rig.send(self.device, &Packet::PubAck(ack(id))));
-            }
-            self.rig.settle();
-        }
+        read_all(&mut self.rig, self.device);
     }
 
     /// The name of the device's current refusal.
@@ -188,6 +190,7 @@ impl Fleet {
 
     fn act_as_subscriber(&mut self, reason: LossReason, fails: bool) {
         let (device, count) = (self.device, if fails { 4 } else { 1 });
+        let payload = |bad| if fails { bad } else { "1" };
         match reason {
             LossReason::SubscribeDenied => {
                 self.rig.send(device, &unsubscribe(2, "news"));
@@ -218,9 +221,8 @@ impl Fleet {
                 self.deny(AclType::PublishClientReceive, "down/a", fails);
                 self.down("down/a", AtMostOnce, "1");
             }
-            LossReason::ExtensionWithheld => {
-                self.down("down/hook", AtMostOnce, if fails { "reject" } else { "1" })
-            }
+            LossReason::ExtensionWithheld => self.down("down/hook", AtMostOnce, payload("reject")),
+            LossReason::DeliveryDiscarded => self.down("down/hook", AtMostOnce, payload("discard")),
             LossReason::DeliveryTooLarge => {
                 self.down("down/a", AtMostOnce, &"x".repeat(if fails { 300 } else { 1 }))
             }
@@ -283,6 +285,14 @@ impl Fleet {
                 self.deny(AclType::PublishClientSend, "last", fails);
                 if fails { self.rig.lose(self.device) } else { self.reconnect() }
             }
+            LossReason::WillRejected if fails => {
+                let (client_id, username) = (ClientId::new("pump"), Some("ann".into()));
+                let clients = vec![ClientLoss { client_id, username, reason, topic: None }];
+                self.rig.engine.record_drops(self.rig.now, &Drops { clients, ..Drops::default() });
+            }
+            LossReason::AccessRevoked if fails => {
+                self.rig.engine.disconnect_for(self.rig.now, self.device, DriverCause::Revoked);
+            }
             _ if !fails => {
                 self.reconnect();
                 self.rig.wait(60_000);
@@ -311,7 +321,7 @@ impl Fleet {
     }
 }
 
-/// The metric of a reason, if the engine counts it.
+/// The more specific metric of a reason, if it has one.
 fn count(reason: LossReason, it: &Counters) -> Option<u64> {
     Some(match reason {
         LossReason::PublishDenied | LossReason::WillDenied => it.dropped.publish_denied,
@@ -333,7 +343,7 @@ fn count(reason: LossReason, it: &Counters) -> Option<u64> {
     })
 }
 
-/// The rule event of a reason. "Event limitations" in `docs/reference/rules.md` lists those without one.
+/// The more specific rule event of a reason, if it has one.
 const fn event(reason: LossReason) -> Option<&'static str> {
     use LossReason as R;
     Some(match reason {
@@ -344,9 +354,12 @@ const fn event(reason: LossReason) -> Option<&'static str> {
         | R::DelayedRejected
         | R::NoSubscribers => "message.dropped",
         R::QueueFull | R::SlowConsumer | R::Expired => "delivery.dropped",
-        R::Closed | R::PacketTooLarge | R::TakenOver | R::WillDenied | R::RetainedSkipped => {
-            "client.disconnected"
-        }
+        R::Closed
+        | R::AccessRevoked
+        | R::PacketTooLarge
+        | R::TakenOver
+        | R::WillDenied
+        | R::RetainedSkipped => "client.disconnected",
         _ => return None,
     })
 }
@@ -364,11 +377,14 @@ fn every_reason_is_absent_while_healthy_named_while_broken_and_gone_once_fixed()
         assert_eq!(fleet.refusal(), None, "healthy: {case}");
         assert_eq!(count(reason, fleet.rig.engine.counters()).unwrap_or(0), 0, "{case}");
 
+        let problems = |it: &Fleet| it.rig.engine.counters().problems[reason as usize];
+        assert_eq!(problems(&fleet), 0, "{case}");
         fleet.rig.effects.clear();
         declare_all(&mut fleet.rig, 1, &["$events/#"]);
 
         fleet.act_as_publisher(reason, true);
         assert_eq!(fleet.refusal().as_deref(), Some(reason.name()), "broken: {case}");
+        assert_ne!(problems(&fleet), 0, "{case}");
         assert_ne!(count(reason, fleet.rig.engine.counters()), Some(0), "{case}");
         let is_logged = fleet.rig.effects.iter().any(|it| {
             matches!(it, Effect::Loss { .. } | Effect::Denied { .. } | Effect::Dropping { .. })
@@ -378,9 +394,12 @@ fn every_reason_is_absent_while_healthy_named_while_broken_and_gone_once_fixed()
         assert_eq!(is_logged, needs_log, "{case}");
         let events = lines(&fleet.rig, &["event", "clientid"]);
         assert!(event(reason).is_none_or(|it| events.contains(&format!("{it} pump"))), "{case}");
+        let problem = format!("client.problem pump {}", reason.name());
+        assert!(lines(&fleet.rig, &["event", "clientid", "reason"]).contains(&problem), "{case}");
 
         let connection = fleet.device;
         fleet.act_as_publisher(reason, false);
+        fleet.rig.wait(if reason.recovery() == Recovery::Time { 60_000 } else { 0 });
         fleet.read();
         assert_eq!(fleet.refusal(), None, "fixed: {case}");
         assert!(reason.recovery() == Recovery::Reconnect || fleet.device == connection, "{case}");
