@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, anyhow, ensure};
-use broker_admin_api::{ClientList, ClientOrder, ClientQuery, Gathered, path};
+use broker_admin_api::{ClientList, ClientOrder, ClientQuery};
 use clap::value_parser;
 use mqtt_client::{Message, Options, PacketId, QoS, request};
 
@@ -59,16 +59,14 @@ pub struct ClientsArgs {
 /// The brokers don't start, a page is wrong, or `--page-max` or `--wait-max` is missed.
 pub fn main(args: &ClientsArgs) -> Result<()> {
     let program = binaries(args.binaries.as_deref())?.join("mqtt-broker");
-    Brokers::on_loopback(&program, args.brokers.into(), 0, |brokers| {
-        let (devices, target) = (args.sessions as usize, brokers.target(0, false, Version::V5)?);
-        // A broker is ready a moment before its listener is open.
-        until("the listener is open", || Ok(std::net::TcpStream::connect(target.address)?))?;
-        let pids = brokers.nodes.iter().filter_map(|node| node.pid()).collect();
-        let targets = vec![target.clone()];
-        let fleet = Fleet::new(Settings { targets, pids, devices, at_once: AT_ONCE })?;
-        fleet.leave_messages()?;
-        Harness { admin: &brokers.nodes[0].admin, target, devices }.measure(args)
-    })
+    let brokers = Brokers::on_loopback(&program, args.brokers.into(), 0)?;
+    let (devices, target) = (args.sessions as usize, brokers.target(0, false, Version::V5)?);
+    // A broker is ready a moment before its listener is open.
+    until("the listener is open", || Ok(std::net::TcpStream::connect(target.address)?))?;
+    let (targets, pids) = (vec![target.clone()], brokers.pids());
+    let fleet = Fleet::new(Settings { targets, pids, devices, at_once: AT_ONCE })?;
+    fleet.leave_messages()?;
+    Harness { admin: &brokers.nodes[0].admin, target, devices }.measure(args)
 }
 
 struct Harness<'a> {
@@ -132,11 +130,7 @@ impl Harness<'_> {
 
     /// The time includes the TLS handshake of the request.
     fn page(&self, query: &ClientQuery) -> Result<ClientList> {
-        let body = serde_json::to_string(query)?;
-        let (code, answer) = self.admin.call("POST", path::ALL_CLIENTS_LIST, &body, WITHIN)?;
-        ensure!(code == 200, "{code}: {answer}");
-        let Gathered::<ClientList> { answer, silent } = serde_json::from_str(&answer)?;
-        ensure!(silent.is_empty(), "{silent:?}");
+        let answer = self.admin.clients(query, WITHIN)?;
         ensure!(!answer.clients.is_empty(), "no client was found");
         Ok(answer)
     }

@@ -1,6 +1,6 @@
 //! `mqtt-bench revocation`: the time to disconnect a revoked client, and a long list's memory use.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
@@ -12,10 +12,11 @@ use mqtt_client::{Error, Options, ReasonCode};
 use operator_pki::LeafRequest;
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject as _;
+use test_kit::Launcher;
 
-use crate::brokers::{ANSWERS_WITHIN, Admin, Brokers, ClusterSettings, loopback, until};
+use crate::brokers::{Admin, Brokers};
 use crate::output::print_head;
-use crate::process::{binaries, raise_open_files, usage};
+use crate::process::{binaries, raise_open_files, runtime};
 use crate::target::{Connection, Target, Tls, Version};
 
 const BROKERS: usize = 3;
@@ -57,30 +58,25 @@ pub fn main(args: &RevocationArgs) -> Result<()> {
         raise_open_files(wanted) >= wanted,
         "the open-file limit is too low: lower --connections"
     );
-    let dir = tempfile::tempdir().context("cannot create a temporary directory")?;
-    let brokers = Brokers::start_with_client_certificates(&ClusterSettings {
-        program: binaries(args.binaries.as_deref())?.join("mqtt-broker"),
-        dir: dir.path().to_owned(),
-        places: loopback(BROKERS, dir.path()),
-        workers: 0,
-    })?;
-    for node in &brokers.nodes {
-        until("the feature level is raised", || {
-            let level = node.admin.status(ANSWERS_WITHIN)?.cluster_feature_level;
-            ensure!(level >= REVOCATION_LEVEL, "the level is {level}");
-            Ok(())
-        })?;
-    }
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    runtime.block_on(Harness { brokers: &brokers, dir: dir.path() }.measure(args))
+    let program = binaries(args.binaries.as_deref())?.join("mqtt-broker");
+    let brokers = Brokers::on_loopback_with(&program, BROKERS, 0, with_client_certificates)?;
+    brokers.until_all("supports revocation", |it| it.cluster_feature_level >= REVOCATION_LEVEL)?;
+    runtime()?.block_on(Harness { brokers }.measure(args))
 }
 
-struct Harness<'a> {
-    brokers: &'a Brokers,
-    dir: &'a Path,
+/// Makes the TLS listener, which is the last one, also ask for client certificates.
+fn with_client_certificates(launcher: Launcher) -> Result<Launcher> {
+    let text = std::fs::read_to_string(&launcher.config)?;
+    let (head, tail) = text.rsplit_once("[\"password\"]").context("no listener")?;
+    std::fs::write(&launcher.config, format!("{head}[\"password\", \"x509\"]{tail}"))?;
+    Ok(launcher)
 }
 
-impl Harness<'_> {
+struct Harness {
+    brokers: Brokers,
+}
+
+impl Harness {
     async fn measure(&self, args: &RevocationArgs) -> Result<()> {
         let (tls, pattern) = self.device()?;
         let crowd = futures::stream::iter(0..args.connections).map(|n| self.connect(&tls, n));
@@ -102,7 +98,8 @@ impl Harness<'_> {
             times.sort_unstable();
             let [p50, p99] =
                 [50, 99].map(|p| times[(times.len() * p).div_ceil(100) - 1].as_secs_f64());
-            let (p50_ms, p99_ms, megabytes) = (p50 * 1e3, p99 * 1e3, self.resident()? as f64 / 1e6);
+            let (p50_ms, p99_ms) = (p50 * 1e3, p99 * 1e3);
+            let megabytes = self.brokers.largest_resident_bytes()? as f64 / 1e6;
             println!(
                 "| {entries} | {filling:.1} s | {p50_ms:.1} ms | {p99_ms:.1} ms | {megabytes:.0} MB |"
             );
@@ -115,7 +112,7 @@ impl Harness<'_> {
     fn device(&self) -> Result<(Tls, Revocation)> {
         let wanted = LeafRequest::client(&self.brokers.login.username, Duration::from_hours(24));
         self.brokers.pki.write_leaf("device", &wanted);
-        let [chain, key] = ["device.crt", "device.key"].map(|name| self.dir.join(name));
+        let [chain, key] = ["device.crt", "device.key"].map(|name| self.brokers.pki.path(name));
         let tls = Tls::read(&self.brokers.pki.path("ca.crt"), Some((&chain, &key)), "localhost")?;
         let der = CertificateDer::from_pem_file(&chain)?;
         Ok((tls, Revocation::of_certificate(&der, Reason::KeyCompromise)?))
@@ -157,17 +154,8 @@ impl Harness<'_> {
             other => bail!("expected DISCONNECT with 0x98: {other}"),
         }
     }
-
-    /// The highest resident memory of any broker.
-    fn resident(&self) -> Result<u64> {
-        let mut pids = self.brokers.nodes.iter().filter_map(|node| node.pid());
-        pids.try_fold(0, |most, pid| Ok(usage(pid)?.resident_bytes.max(most)))
-    }
 }
 
 fn revoke(admin: &Admin, certificates: Vec<Revocation>) -> Result<()> {
-    let body = serde_json::to_string(&RevokeRequest { certificates, no_wait: false })?;
-    let (code, answer) = admin.call("POST", path::REVOCATIONS, &body, WITHIN)?;
-    ensure!(code == 200, "{code}: {answer}");
-    Ok(())
+    admin.post(path::REVOCATIONS, &RevokeRequest { certificates, no_wait: false }, WITHIN).map(drop)
 }

@@ -5,8 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use broker_admin_api::{BrokerStatus, path};
+use broker_admin_api::{BrokerStatus, ClientList, ClientQuery, Gathered, path};
 use rustls::ClientConfig;
+use serde::Serialize;
 use test_kit::http::{Http, connect_tcp};
 
 /// The admin API of one broker.
@@ -42,6 +43,26 @@ impl Admin {
         let answer = Http::secure(tcp, "localhost", &self.config)?.once("GET", path, &[])?;
         ensure!(answer.status() == 200, "{path}: status {}: {}", answer.status(), answer.text());
         Ok(answer.body)
+    }
+
+    /// Posts `request` as JSON, and returns the body of a successful response.
+    pub(crate) fn post(
+        &self,
+        path: &str,
+        request: &impl Serialize,
+        within: Duration,
+    ) -> Result<String> {
+        let (code, body) = self.call("POST", path, &serde_json::to_string(request)?, within)?;
+        ensure!(code == 200, "{path}: status {code}: {body}");
+        Ok(body)
+    }
+
+    /// Fetches a page of the cluster's clients. Fails unless every broker responds.
+    pub(crate) fn clients(&self, query: &ClientQuery, within: Duration) -> Result<ClientList> {
+        let body = self.post(path::ALL_CLIENTS_LIST, query, within)?;
+        let Gathered { answer, silent } = serde_json::from_str(&body)?;
+        ensure!(silent.is_empty(), "no response from {silent:?}");
+        Ok(answer)
     }
 
     /// Fetches the broker's status.

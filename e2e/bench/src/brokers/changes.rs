@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result};
 use broker_admin_api::{RemoveRequest, path};
 use broker_policy::{Acl, AclType, Policy, Record};
 
-use super::{ANSWERS_WITHIN, Brokers, accepted, join, until};
+use super::{ANSWERS_WITHIN, Brokers, accepted, join};
 
 impl Brokers {
     /// Grants the user stream replay. Returns the new policy.
@@ -27,14 +27,9 @@ impl Brokers {
             conditions: None,
         });
         let change = before.change(vec![Record::Role(role)], Vec::new())?;
-        accepted(&self.nodes[0], path::POLICY_CHANGES, &serde_json::to_string(&change)?)?;
-        for node in &self.nodes {
-            until(&format!("{} allows replay", node.name), || {
-                let policy = node.admin.status(ANSWERS_WITHIN)?.policy;
-                ensure!(policy.enforced_revision == change.to.to_string(), "{policy:?}");
-                Ok(())
-            })?;
-        }
+        accepted(&self.nodes[0], path::POLICY_CHANGES, &change)?;
+        let revision = change.to.to_string();
+        self.until_all("allows replay", |status| status.policy.enforced_revision == revision)?;
         Ok(before.apply(&change)?)
     }
 
@@ -47,7 +42,7 @@ impl Brokers {
         let node_id = node.admin.status(ANSWERS_WITHIN)?.node_id;
         node.kill();
         let request = RemoveRequest { node_id, expected_membership_log_index: None };
-        accepted(leader, path::REMOVE, &serde_json::to_string(&request)?)?;
+        accepted(leader, path::REMOVE, &request)?;
         // Deleting gigabytes would stall the disk that the brokers share.
         std::fs::rename(node.data(), node.data().with_extension("lost"))?;
         node.start()?;

@@ -19,12 +19,16 @@ use broker_policy::records::CONTENT_KIND;
 use broker_policy::{
     Acl, AclType, Client, Group, PasswordHash, Policy, Record, Role as PolicyRole, RoleAssignment,
 };
+use serde::Serialize;
+use tempfile::TempDir;
+use test_kit::Launcher;
 use test_servers::{CLUSTER_ID, Pki};
 
 pub use admin::Admin;
 pub(crate) use node::FLEET_PROGRAM;
 pub use node::{Node, Placement};
 
+use crate::process::usage;
 use crate::target::{Login, Target, Tls, Version};
 
 const CLUSTER_NAME: &str = "fleet";
@@ -57,6 +61,8 @@ pub struct Brokers {
     /// The client credentials.
     pub login: Login,
     pub(crate) pki: Pki,
+    /// Declared last, so that it is removed after the brokers stop.
+    temporary_dir: Option<TempDir>,
 }
 
 impl Brokers {
@@ -65,72 +71,41 @@ impl Brokers {
     /// # Errors
     /// A broker did not become ready in time. The error includes its log path.
     pub fn start(settings: &ClusterSettings) -> Result<Self> {
-        Self::start_with(settings, "")
-    }
-
-    /// As [`Self::start`], with further `tables` in each broker.toml.
-    pub(crate) fn start_with(settings: &ClusterSettings, tables: &str) -> Result<Self> {
-        Self::prepare(settings, tables)?.run(settings)
-    }
-
-    /// As [`Self::start`], with a TLS listener that also asks for client certificates.
-    pub(crate) fn start_with_client_certificates(settings: &ClusterSettings) -> Result<Self> {
-        let brokers = Self::prepare(settings, "")?;
-        for node in &brokers.nodes {
-            let text = std::fs::read_to_string(&node.config)?;
-            // The TLS listener is the last one.
-            let (head, tail) = text.rsplit_once("[\"password\"]").context("no listener")?;
-            std::fs::write(&node.config, format!("{head}[\"password\", \"x509\"]{tail}"))?;
-        }
-        brokers.run(settings)
-    }
-
-    /// As [`Self::start`], with a shared `library` preloaded into each broker.
-    pub(crate) fn start_with_preload(settings: &ClusterSettings, library: &Path) -> Result<Self> {
-        let mut brokers = Self::prepare(settings, "")?;
-        let preload = |it: Node| Node { launcher: it.launcher.env("LD_PRELOAD", library), ..it };
-        brokers.nodes = brokers.nodes.into_iter().map(preload).collect();
-        brokers.run(settings)
-    }
-
-    /// As [`Self::start`], with each launcher changed by `wrapper`.
-    pub(crate) fn start_under(
-        settings: &ClusterSettings,
-        wrapper: fn(test_kit::Launcher) -> test_kit::Launcher,
-    ) -> Result<Self> {
-        let mut brokers = Self::prepare(settings, "")?;
-        let wrap = |it: Node| Node { launcher: wrapper(it.launcher), ..it };
-        brokers.nodes = brokers.nodes.into_iter().map(wrap).collect();
-        brokers.run(settings)
-    }
-
-    fn run(mut self, settings: &ClusterSettings) -> Result<Self> {
-        for node in &mut self.nodes {
-            node.start()?;
-        }
+        let mut brokers = Self::prepare(settings, Ok)?;
         let logs = || format!("the brokers' logs are in {}", settings.dir.display());
-        self.found().with_context(logs)?;
-        Ok(self)
+        brokers.bootstrap().with_context(logs)?;
+        Ok(brokers)
     }
 
-    /// Runs `measure` with a new cluster on loopback, and removes the cluster afterwards.
-    pub(crate) fn on_loopback<T>(
+    /// Starts a cluster of `count` brokers on loopback, with its files in a temporary directory.
+    pub(crate) fn on_loopback(program: &Path, count: usize, workers: u16) -> Result<Self> {
+        Self::on_loopback_with(program, count, workers, Ok)
+    }
+
+    /// As [`Self::on_loopback`]. `customise` changes each broker's configuration file or command.
+    pub(crate) fn on_loopback_with(
         program: &Path,
-        brokers: usize,
+        count: usize,
         workers: u16,
-        measure: impl FnOnce(&mut Self) -> Result<T>,
-    ) -> Result<T> {
+        customise: impl Fn(Launcher) -> Result<Launcher>,
+    ) -> Result<Self> {
         let dir = tempfile::tempdir().context("cannot create a temporary directory")?;
-        let mut brokers = Self::start(&ClusterSettings {
+        let settings = ClusterSettings {
             program: program.to_owned(),
             dir: dir.path().to_owned(),
-            places: loopback(brokers, dir.path()),
+            places: loopback(count, dir.path()),
             workers,
-        })?;
-        measure(&mut brokers)
+        };
+        let mut brokers = Self::prepare(&settings, customise)?;
+        brokers.temporary_dir = Some(dir);
+        brokers.bootstrap().with_context(|| brokers.log_tails())?;
+        Ok(brokers)
     }
 
-    fn prepare(settings: &ClusterSettings, tables: &str) -> Result<Self> {
+    fn prepare(
+        settings: &ClusterSettings,
+        customise: impl Fn(Launcher) -> Result<Launcher>,
+    ) -> Result<Self> {
         let ClusterSettings { program, dir, places, workers } = settings;
         let program = program.canonicalize().with_context(|| {
             format!(
@@ -149,13 +124,13 @@ impl Brokers {
         let mut nodes = Vec::new();
         for (ordinal, (place, ports)) in places.iter().enumerate() {
             let name = format!("{CLUSTER_NAME}-{ordinal}");
-            let mut launcher = test_kit::Launcher::new(&program).env("DUNLIN_NAME", &name);
+            let mut launcher = Launcher::new(&program).env("DUNLIN_NAME", &name);
             if let Some(namespace) = &place.namespace {
                 launcher = launcher.under(&["ip", "netns", "exec", namespace]);
             }
             launcher.config = dir.join(format!("{name}.toml"));
             launcher.log = dir.join(format!("{name}.log"));
-            let text = configuration::render(&pki, place, ports, &places, *workers) + tables;
+            let text = configuration::render(&pki, place, ports, &places, *workers);
             std::fs::write(&launcher.config, text)?;
             let at = |port| (place.address, port).into();
             nodes.push(Node {
@@ -164,35 +139,46 @@ impl Brokers {
                 admin: Admin::new(at(ports.admin), administrator.clone()),
                 name,
                 place: place.clone(),
-                launcher,
+                launcher: customise(launcher)?,
             });
         }
         let login = Login { username: USERNAME.to_owned(), password: Some(password()?) };
-        Ok(Self { nodes, login, pki })
+        Ok(Self { nodes, login, pki, temporary_dir: None })
     }
 
-    fn found(&self) -> Result<()> {
+    fn bootstrap(&mut self) -> Result<()> {
+        self.nodes.iter_mut().try_for_each(Node::start)?;
         let Some((first, others)) = self.nodes.split_first() else { bail!("no broker") };
         let status = until("the first broker responds", || first.admin.status(ANSWERS_WITHIN))?;
         let body = BootstrapRequest { cluster_id: CLUSTER_ID.to_owned(), node_id: status.node_id };
-        accepted(first, path::BOOTSTRAP, &serde_json::to_string(&body)?)?;
+        accepted(first, path::BOOTSTRAP, &body)?;
         for other in others {
             join(first, other, READY_WITHIN)?;
         }
         let wanted = policy(&self.login)?;
         let records = wanted.records().records().map(|record| (**record).clone()).collect();
         let change = Policy::default().change(records, Vec::new())?;
-        accepted(first, path::POLICY_CHANGES, &serde_json::to_string(&change)?)?;
+        accepted(first, path::POLICY_CHANGES, &change)?;
         let revision = wanted.revision().to_string();
-        for node in &self.nodes {
-            until(&format!("{} serves and enforces the policy", node.name), || {
+        self.until_all("serves and enforces the policy", |status| {
+            let serves = status.state == BrokerState::Serving && status.ready;
+            serves && status.policy.enforced_revision == revision
+        })
+    }
+
+    /// Waits until the status of every broker meets a condition, which `what` describes.
+    pub(crate) fn until_all(
+        &self,
+        what: &str,
+        is_met: impl Fn(&BrokerStatus) -> bool,
+    ) -> Result<()> {
+        self.nodes.iter().try_for_each(|node| {
+            until(&format!("{} {what}", node.name), || {
                 let status = node.admin.status(ANSWERS_WITHIN)?;
-                let serves = status.state == BrokerState::Serving && status.ready;
-                ensure!(serves && status.policy.enforced_revision == revision, "{status:?}");
+                ensure!(is_met(&status), "{status:?}");
                 Ok(())
-            })?;
-        }
-        Ok(())
+            })
+        })
     }
 
     /// Adds rules, sinks, bridges and extensions to a new cluster, and waits until they are active.
@@ -207,14 +193,10 @@ impl Brokers {
         let count = records.iter().filter(|record| !is_piece(record)).count();
         let (first, before) = (self.nodes.first().context("no broker")?, policy(&self.login)?);
         let change = before.change(records, Vec::new())?;
-        accepted(first, path::POLICY_CHANGES, &serde_json::to_string(&change)?)?;
-        self.nodes.iter().try_for_each(|node| {
-            until(&format!("{} has its integrations", node.name), || {
-                let all = node.admin.status(ANSWERS_WITHIN)?.integrations;
-                let in_effect = all.iter().filter(|it| matches!(it.state, Running | Standby));
-                ensure!(in_effect.count() == count, "{all:?}");
-                Ok(())
-            })
+        accepted(first, path::POLICY_CHANGES, &change)?;
+        self.until_all("has its integrations", |status| {
+            let all = status.integrations.iter();
+            all.filter(|it| matches!(it.state, Running | Standby)).count() == count
         })?;
         Ok(before.apply(&change)?)
     }
@@ -261,6 +243,38 @@ impl Brokers {
         };
         let address = if is_tls { node.tls } else { node.plain };
         Ok(Target { address, tls, login: Some(self.login.clone()), version })
+    }
+
+    /// The client settings for all brokers, by ordinal.
+    pub(crate) fn targets(&self, is_tls: bool, version: Version) -> Result<Vec<Target>> {
+        (0..self.nodes.len()).map(|ordinal| self.target(ordinal, is_tls, version)).collect()
+    }
+
+    /// The process IDs of the running brokers.
+    pub(crate) fn pids(&self) -> Vec<u32> {
+        self.nodes.iter().filter_map(Node::pid).collect()
+    }
+
+    /// The highest resident memory of any running broker, in bytes.
+    pub(crate) fn largest_resident_bytes(&self) -> Result<u64> {
+        self.pids().into_iter().try_fold(0, |most, pid| Ok(usage(pid)?.resident_bytes.max(most)))
+    }
+
+    /// The last lines of each broker's log, to explain a failure.
+    pub(crate) fn log_tails(&self) -> String {
+        let tail = |node: &Node| {
+            let lines = node.lines();
+            format!("{}:\n{}\n", node.name, lines[lines.len().saturating_sub(10)..].join("\n"))
+        };
+        self.nodes.iter().map(tail).collect()
+    }
+}
+
+/// A customisation for [`Brokers::on_loopback_with`] that appends `tables` to broker.toml.
+pub(crate) fn with_tables(tables: &str) -> impl Fn(Launcher) -> Result<Launcher> {
+    move |launcher| {
+        launcher.append(tables);
+        Ok(launcher)
     }
 }
 
@@ -309,21 +323,18 @@ fn join(leader: &Node, new: &Node, within: Duration) -> Result<()> {
     let status = until("a broker responds", || new.admin.status(ANSWERS_WITHIN))?;
     let (node_id, name) = (status.node_id, status.name);
     let learner = AddLearnerRequest { node_id, name, expected_membership_log_index: None };
-    accepted(leader, path::LEARNERS, &serde_json::to_string(&learner)?)?;
+    accepted(leader, path::LEARNERS, &learner)?;
     let voter = PromoteRequest { node_id, expected_membership_log_index: None };
-    accepted_within(leader, path::VOTERS, &serde_json::to_string(&voter)?, within)
+    accepted_within(leader, path::VOTERS, &voter, within)
 }
 
-pub(crate) fn accepted(node: &Node, path: &str, body: &str) -> Result<()> {
+fn accepted(node: &Node, path: &str, body: &impl Serialize) -> Result<()> {
     accepted_within(node, path, body, READY_WITHIN)
 }
 
-fn accepted_within(node: &Node, path: &str, body: &str, within: Duration) -> Result<()> {
-    test_kit::within(within).until(&format!("{} accepts {path}", node.name), || {
-        let (code, answer) = node.admin.call("POST", path, body, ANSWERS_WITHIN)?;
-        ensure!(code == 200, "{code}: {answer}");
-        Ok(())
-    })
+fn accepted_within(node: &Node, path: &str, body: &impl Serialize, within: Duration) -> Result<()> {
+    let post = || node.admin.post(path, body, ANSWERS_WITHIN).map(drop);
+    test_kit::within(within).until(&format!("{} accepts {path}", node.name), post)
 }
 
 /// Placements without namespaces, on addresses in 127.0.0.0/8 that are unique to this run.

@@ -64,6 +64,10 @@ pub fn main(args: &CapacityArgs) -> Result<()> {
     let (rates, seconds) = (rates.join(","), args.seconds);
     let clients = args.clients;
     let [memory_bytes, cpu_micros] = memory::connection(&binaries, args.devices / 2, true)?;
+    let traffic = || {
+        let brokers = &Brokers::on_loopback(&program, 3, 0)?;
+        Traffic { brokers, pairs: devices / 40, rates: &args.rates, length }.measure()
+    };
     let figures = json!({
         "source": {
             "command": format!("mqtt-bench capacity --devices {devices} --clients {clients} --rates {rates} --seconds {seconds}"),
@@ -77,9 +81,7 @@ pub fn main(args: &CapacityArgs) -> Result<()> {
             "live": memory::device(&binaries, clients, false)?,
             "durable": memory::device(&binaries, clients, true)?,
         },
-        "traffic": Brokers::on_loopback(&program, 3, 0, |brokers| {
-            Traffic { brokers, pairs: devices / 40, rates: &args.rates, length }.measure()
-        })?,
+        "traffic": traffic()?,
         "queues": memory::queues(&binaries, clients / 30)?,
     });
     let Some(file) = &args.file else {

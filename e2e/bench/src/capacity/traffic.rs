@@ -6,9 +6,8 @@ use anyhow::{Context, Result};
 use serde_json::{Value, json};
 
 use super::PAYLOAD_BYTES;
-use crate::brokers::{Brokers, Node};
+use crate::brokers::Brokers;
 use crate::load::{self, BrokerCost, NothingDelivered, Plan, Refused, Settings, Spread, Topology};
-use crate::process::usage;
 use crate::target::Version;
 
 /// The payload size for measuring the cost per byte.
@@ -32,10 +31,7 @@ impl Traffic<'_> {
         let live = [self.curve(0, false)?, self.curve(1, false)?, self.curve(2, false)?];
         let durable = [self.curve(1, true)?, self.curve(2, true)?];
         let log = [self.saturated(1, PAYLOAD_BYTES)?, self.saturated(2, PAYLOAD_BYTES)?];
-        let mut memory = 0;
-        for pid in self.brokers.nodes.iter().filter_map(Node::pid) {
-            memory = usage(pid)?.resident_bytes.max(memory);
-        }
+        let memory = self.brokers.largest_resident_bytes()?;
         let byte_nanos = |qos, small: f64| {
             let more = (self.saturated(qos, LARGE_BYTES)? - small).max(0.0);
             anyhow::Ok(rounded(more * 1e3 / (LARGE_BYTES - PAYLOAD_BYTES) as f64))
@@ -70,14 +66,13 @@ impl Traffic<'_> {
     }
 
     fn settings(&self, qos: u8, is_durable: bool) -> Result<Settings> {
-        let target = |ordinal| self.brokers.target(ordinal, true, Version::V5);
-        let publishers = (0..self.brokers.nodes.len()).map(target).collect::<Result<Vec<_>>>()?;
+        let publishers = self.brokers.targets(true, Version::V5)?;
         let mut subscribers = publishers.clone();
         subscribers.rotate_left(1);
         Ok(Settings {
-            target: target(0)?,
+            target: publishers[0].clone(),
             spread: Some(Spread { publishers, subscribers }),
-            pids: self.brokers.nodes.iter().filter_map(Node::pid).collect(),
+            pids: self.brokers.pids(),
             topology: Topology::Pairs,
             plan: Plan::new(Topology::Pairs, self.pairs, self.pairs)?,
             qos,

@@ -33,9 +33,7 @@ const READY_WITHIN: Duration = Duration::from_secs(60);
 pub(super) fn measure(brokers: &mut Brokers, kills: u32, is_tls: bool) -> Result<Failover> {
     let runtime = runtime()?;
     let count = brokers.nodes.len();
-    let targets: Vec<Target> = (0..count)
-        .map(|ordinal| brokers.target(ordinal, is_tls, Version::V5))
-        .collect::<Result<_>>()?;
+    let targets = brokers.targets(is_tls, Version::V5)?;
     runtime.block_on(subscribe(&targets[0]))?;
     let mut millis = Vec::new();
     for kill in 0..kills {

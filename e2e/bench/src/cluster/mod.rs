@@ -136,53 +136,35 @@ impl Bench<'_> {
     fn run(&mut self) -> Result<()> {
         let parts = [Part::Durable, Part::Forward];
         if parts.iter().any(|part| self.wants(*part)) {
-            self.with_brokers(3, 0, |this, brokers| {
-                this.line(&format!("\n{}", row::LOAD_HEAD));
-                if this.wants(Part::Durable) {
-                    this.cases(brokers, &row::durable())?;
-                }
-                if this.wants(Part::Forward) {
-                    this.cases(brokers, &row::forward())?;
-                }
-                Ok(())
-            })?;
+            let brokers = Brokers::on_loopback(&self.program, 3, 0)?;
+            self.line(&format!("\n{}", row::LOAD_HEAD));
+            if self.wants(Part::Durable) {
+                self.cases(&brokers, &row::durable())?;
+            }
+            if self.wants(Part::Forward) {
+                self.cases(&brokers, &row::forward())?;
+            }
         }
         if self.wants(Part::Workers) {
             self.line(&format!("\n{}", row::LOAD_HEAD));
             for workers in [1, 2] {
-                self.with_brokers(1, workers, |this, brokers| {
-                    this.cases(brokers, &row::workers(workers))
-                })?;
+                let brokers = Brokers::on_loopback(&self.program, 1, workers)?;
+                self.cases(&brokers, &row::workers(workers))?;
             }
         }
         if self.wants(Part::Returning) {
-            self.with_brokers(3, 0, |this, brokers| {
-                let figures = reconnect::measure(brokers, this.args)?;
-                this.line(&format!("\n{}\n{}", reconnect::HEAD, figures.line()));
-                this.results.returning = Some(figures);
-                Ok(())
-            })?;
+            let brokers = Brokers::on_loopback(&self.program, 3, 0)?;
+            let figures = reconnect::measure(&brokers, self.args)?;
+            self.line(&format!("\n{}\n{}", reconnect::HEAD, figures.line()));
+            self.results.returning = Some(figures);
         }
         if self.wants(Part::Failover) {
-            let (kills, is_tls) = (self.args.kills, self.args.tls);
-            self.with_brokers(3, 0, |this, brokers| {
-                let figures = failover::measure(brokers, kills, is_tls)?;
-                this.line(&format!("\n{}\n{}", row::FAILOVER_HEAD, row::failover_row(&figures)));
-                this.results.failover = Some(figures);
-                Ok(())
-            })?;
+            let mut brokers = Brokers::on_loopback(&self.program, 3, 0)?;
+            let figures = failover::measure(&mut brokers, self.args.kills, self.args.tls)?;
+            self.line(&format!("\n{}\n{}", row::FAILOVER_HEAD, row::failover_row(&figures)));
+            self.results.failover = Some(figures);
         }
         Ok(())
-    }
-
-    fn with_brokers(
-        &mut self,
-        brokers: usize,
-        workers: u16,
-        measure: impl FnOnce(&mut Self, &mut Brokers) -> Result<()>,
-    ) -> Result<()> {
-        let program = self.program.clone();
-        Brokers::on_loopback(&program, brokers, workers, |brokers| measure(self, brokers))
     }
 
     fn cases(&mut self, brokers: &Brokers, cases: &[Case]) -> Result<()> {
@@ -217,7 +199,7 @@ impl Bench<'_> {
         Ok(load::Settings {
             target: target(0)?,
             spread: Some(Spread { publishers, subscribers }),
-            pids: brokers.nodes.iter().filter_map(crate::brokers::Node::pid).collect(),
+            pids: brokers.pids(),
             topology: Topology::Pairs,
             plan: Plan::new(Topology::Pairs, case.pairs, case.pairs)?,
             qos: case.qos,

@@ -4,7 +4,7 @@ use anyhow::Result;
 use serde::Serialize;
 
 use super::ClusterArgs;
-use crate::brokers::{Brokers, Node};
+use crate::brokers::Brokers;
 use crate::reconnect::{AT_ONCE, Fleet, Report, Settings};
 use crate::target::Version;
 
@@ -25,10 +25,9 @@ pub(super) struct Returning {
 /// # Errors
 /// A broker rejected a device, or a message did not arrive.
 pub(super) fn measure(brokers: &Brokers, args: &ClusterArgs) -> Result<Returning> {
-    let target = |ordinal| brokers.target(ordinal, args.tls, Version::V311);
     let mut fleet = Fleet::new(Settings {
-        targets: (0..brokers.nodes.len()).map(target).collect::<Result<_>>()?,
-        pids: brokers.nodes.iter().filter_map(Node::pid).collect(),
+        targets: brokers.targets(args.tls, Version::V311)?,
+        pids: brokers.pids(),
         devices: args.devices as usize,
         at_once: AT_ONCE,
     })?;

@@ -9,7 +9,7 @@ use test_servers::Pki;
 
 use super::peers;
 use super::row::Row;
-use crate::brokers::{Brokers, ClusterSettings, loopback};
+use crate::brokers::Brokers;
 use crate::compare::broker::start_with_conf;
 use crate::target::{Target, Tls, Version};
 
@@ -54,7 +54,7 @@ impl Servers {
     /// Starts `program` with its files in the empty directory `dir`.
     pub(super) fn start(kind: Kind, program: &Path, row: &Row, dir: &Path) -> Result<Self> {
         match kind {
-            Kind::Three => Self::cluster(program, row, dir),
+            Kind::Three => Self::cluster(program, row),
             Kind::One | Kind::Mosquitto => Self::single(program, row, dir),
             Kind::Rabbitmq => peers::rabbitmq(dir).map(|(nodes, mapper)| Self::peer(nodes, mapper)),
             Kind::Hivemq => Ok(Self::peer(vec![peers::hivemq(dir)?], ())),
@@ -70,16 +70,10 @@ impl Servers {
         }
     }
 
-    fn cluster(program: &Path, row: &Row, dir: &Path) -> Result<Self> {
-        let (program, places) = (program.to_owned(), loopback(CLUSTER_BROKERS, dir));
-        let brokers =
-            Brokers::start(&ClusterSettings { program, dir: dir.to_owned(), places, workers: 1 })?;
-        let targets = (0..CLUSTER_BROKERS).map(|it| brokers.target(it, row.is_tls, Version::V311));
-        Ok(Self {
-            targets: targets.collect::<Result<_>>()?,
-            pids: brokers.nodes.iter().filter_map(|node| node.pid()).collect(),
-            _processes: Box::new(brokers),
-        })
+    fn cluster(program: &Path, row: &Row) -> Result<Self> {
+        let brokers = Brokers::on_loopback(program, CLUSTER_BROKERS, 1)?;
+        let targets = brokers.targets(row.is_tls, Version::V311)?;
+        Ok(Self { targets, pids: brokers.pids(), _processes: Box::new(brokers) })
     }
 
     fn single(program: &Path, row: &Row, dir: &Path) -> Result<Self> {

@@ -8,9 +8,7 @@ use broker_admin_api::path;
 use futures::future::try_join_all;
 
 use super::metrics::{Metrics, Scrapes};
-use crate::brokers::{
-    ANSWERS_WITHIN, Brokers, ClusterSettings, FLEET_PROGRAM, Node, loopback, until,
-};
+use crate::brokers::{ANSWERS_WITHIN, Brokers, FLEET_PROGRAM, Node, until, with_tables};
 use crate::process::{runtime, settled, usage};
 use crate::queued::client::Client;
 
@@ -61,26 +59,14 @@ impl Harness {
         tables: &str,
         measure: impl FnOnce(&mut Self) -> Result<T>,
     ) -> Result<T> {
-        let dir = tempfile::tempdir().context("cannot create a temporary directory")?;
-        let settings = ClusterSettings {
-            program: binaries.join(FLEET_PROGRAM),
-            dir: dir.path().to_owned(),
-            places: loopback(3, dir.path()),
-            workers,
-        };
-        let mut rig =
-            Self { brokers: Brokers::start_with(&settings, &format!("{LIMITS}{tables}"))? };
+        let (program, tables) = (binaries.join(FLEET_PROGRAM), format!("{LIMITS}{tables}"));
+        let brokers = Brokers::on_loopback_with(&program, 3, workers, with_tables(&tables))?;
+        let mut rig = Self { brokers };
         for node in rig.running() {
             // A broker is ready a moment before its listeners are open.
             until("the listeners are open", || Ok(std::net::TcpStream::connect(node.tls)?))?;
         }
-        measure(&mut rig).inspect_err(|_| {
-            for node in &rig.brokers.nodes {
-                let log = log(node);
-                let lines: Vec<_> = log.lines().collect();
-                eprintln!("{}:\n{}", node.name, lines[lines.len().saturating_sub(10)..].join("\n"));
-            }
-        })
+        measure(&mut rig).inspect_err(|_| eprint!("{}", rig.brokers.log_tails()))
     }
 
     pub(super) fn running(&self) -> impl Iterator<Item = &Node> {

@@ -2,7 +2,7 @@
 
 use std::time::Instant;
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result};
 use broker_admin_api::path;
 use serde_json::json;
 
@@ -46,9 +46,7 @@ fn slowest_page(node: &Node) -> Result<f64> {
         json!({"only_refused": true}),
     ] {
         let started = Instant::now();
-        let (status, body) =
-            node.admin.call("POST", path::DEVICES_LIST, &query.to_string(), STEP_WITHIN)?;
-        ensure!(status == 200, "{query}: status {status}: {body}");
+        node.admin.post(path::DEVICES_LIST, &query, STEP_WITHIN).with_context(|| query.clone())?;
         slowest = f64::max(slowest, started.elapsed().as_secs_f64() * 1e3);
     }
     Ok(slowest)

@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, anyhow, ensure};
-use broker_admin_api::{ClientList, ClientOrder, ClientQuery, Gathered, path};
+use broker_admin_api::{ClientOrder, ClientQuery, path};
 
 use super::harness::{Devices, Harness, QUEUED, STEP_WITHIN, most_grown, spread};
 use super::metrics::turn_row;
@@ -122,12 +122,7 @@ fn list(rig: &mut Harness, _: &FleetArgs, at: usize) -> Result<()> {
     for order in [ClientOrder::Id, ClientOrder::Queue] {
         let mut query = ClientQuery { order, limit: 1_000, ..ClientQuery::default() };
         for page in 0..PAGES {
-            let body = serde_json::to_string(&query)?;
-            let (code, answer) = admin.call("POST", path::ALL_CLIENTS_LIST, &body, STEP_WITHIN)?;
-            ensure!(code == 200, "{code}: {answer}");
-            let Gathered::<ClientList> { mut answer, silent } = serde_json::from_str(&answer)?;
-            ensure!(silent.is_empty(), "no response from {silent:?}");
-            query.after = answer.clients.pop();
+            query.after = admin.clients(&query, STEP_WITHIN)?.clients.pop();
             ensure!(page > 0 || query.after.is_some(), "the list is empty");
         }
     }

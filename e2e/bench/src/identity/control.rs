@@ -7,9 +7,10 @@ use anyhow::{Result, ensure};
 use broker_policy::PasswordHash;
 use serde_json::{Value, json};
 
-use super::{ANSWERS_WITHIN, IdentityArgs, Requester, cpu, print_head};
+use super::{ANSWERS_WITHIN, IdentityArgs, Requester, cpu};
 use crate::brokers::until;
 use crate::compare::same_config::start_one;
+use crate::output::print_head;
 use crate::process::{runtime, settled, usage};
 use crate::tally::Tally;
 use crate::target::{Login, Target, Version};
@@ -60,9 +61,9 @@ fn in_cluster(args: &IdentityArgs, clients: u32) -> Result<String> {
     let file = tempfile::NamedTempFile::new()?;
     std::fs::write(&file, document(0)?)?;
     let cluster = args.cluster(3, &format!("[control]\ninitial_document = {:?}\n", file.path()))?;
-    let follower = usize::from(cluster.brokers.leader(ANSWERS_WITHIN) == Some(0));
+    let follower = usize::from(cluster.leader(ANSWERS_WITHIN) == Some(0));
     let mut administrator =
-        Administrator::connect(cluster.brokers.target(follower, false, Version::V5)?)?;
+        Administrator::connect(cluster.target(follower, false, Version::V5)?)?;
     for first in (0..clients).step_by(BATCH as usize) {
         let create = |number| [("createRole", role(number)), ("createClient", client(number))];
         administrator.send((first..clients.min(first + BATCH)).flat_map(create))?;

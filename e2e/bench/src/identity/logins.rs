@@ -8,7 +8,9 @@ use mqtt_client::{Options, request};
 use operator_pki::LeafRequest;
 use test_servers::Pki;
 
-use super::{Cluster, IdentityArgs, cpu, print_head, providers};
+use super::{IdentityArgs, cpu, providers};
+use crate::brokers::Brokers;
+use crate::output::print_head;
 use crate::process::runtime;
 use crate::target::{Login, Target, Tls, Version};
 
@@ -24,7 +26,7 @@ pub(super) fn run(args: &IdentityArgs) -> Result<()> {
     );
     let rounds = args.logins.div_ceil(CLIENTS);
     let cluster = args.broker(&[], 0)?;
-    let own = vec![cluster.brokers.login.clone(); CLIENTS as usize];
+    let own = vec![cluster.login.clone(); CLIENTS as usize];
     println!("| built-in user | {} | | |", by_password(cluster, &own, rounds)?);
     for (name, start) in providers::ALL {
         let Some(served) = start(CLIENTS) else {
@@ -55,20 +57,20 @@ fn by_certificate(args: &IdentityArgs, rounds: u32) -> Result<String> {
     );
     let cluster = args.cluster(1, &tables)?;
     let [chain, key] = ["device.crt", "device.key"].map(|name| dir.path().join(name));
-    let tls = Tls::read(&cluster.dir.path().join("ca.crt"), Some((&chain, &key)), "localhost")?;
+    let tls = Tls::read(&cluster.pki.path("ca.crt"), Some((&chain, &key)), "localhost")?;
     let target =
         Target { address, tls: Some(tls.without_resumption()), login: None, version: Version::V5 };
     measure(&cluster, &vec![target; CLIENTS as usize], rounds)
 }
 
-fn by_password(cluster: Cluster, logins: &[Login], rounds: u32) -> Result<String> {
-    let target = cluster.brokers.target(0, false, Version::V5)?;
+fn by_password(cluster: Brokers, logins: &[Login], rounds: u32) -> Result<String> {
+    let target = cluster.target(0, false, Version::V5)?;
     let with = |login: &Login| Target { login: Some(login.clone()), ..target.clone() };
     measure(&cluster, &logins.iter().map(with).collect::<Vec<_>>(), rounds)
 }
 
 /// Two cells: logins per second, and the broker's CPU time for one.
-fn measure(cluster: &Cluster, targets: &[Target], rounds: u32) -> Result<String> {
+fn measure(cluster: &Brokers, targets: &[Target], rounds: u32) -> Result<String> {
     let runtime = runtime()?;
     let all = |rounds| {
         let clients = targets.iter().enumerate().map(|(number, own)| log_in(own, number, rounds));

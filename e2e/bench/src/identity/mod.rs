@@ -11,12 +11,12 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use broker_admin_api::BrokerStatus;
 use broker_config::RawProvider;
 use clap::{ValueEnum, value_parser};
 use mqtt_client::{Message, Options, Packet, PacketId, QoS, request};
 
-use crate::brokers::{Brokers, ClusterSettings, loopback, until};
-use crate::output::print_head;
+use crate::brokers::{Brokers, with_tables};
 use crate::process::{binaries, usage};
 use crate::target::{Connection, Target};
 
@@ -89,45 +89,20 @@ pub fn main(args: &IdentityArgs) -> Result<()> {
     Ok(())
 }
 
-/// Brokers and their directory, which is removed after they stop.
-struct Cluster {
-    brokers: Brokers,
-    dir: tempfile::TempDir,
-}
-
-impl Cluster {
-    fn pids(&self) -> Vec<u32> {
-        self.brokers.nodes.iter().filter_map(|node| node.pid()).collect()
-    }
-}
-
 impl IdentityArgs {
     fn program(&self) -> Result<PathBuf> {
         Ok(binaries(self.binaries.as_deref())?.join("mqtt-broker"))
     }
 
-    fn cluster(&self, brokers: usize, tables: &str) -> Result<Cluster> {
-        let dir = tempfile::tempdir().context("cannot create a temporary directory")?;
-        let settings = ClusterSettings {
-            program: self.program()?,
-            dir: dir.path().to_owned(),
-            places: loopback(brokers, dir.path()),
-            workers: 0,
-        };
-        let log = || std::fs::read_to_string(dir.path().join("fleet-0.log")).unwrap_or_default();
-        let brokers = Brokers::start_with(&settings, tables).with_context(log)?;
-        for node in &brokers.nodes {
-            until("the cluster raises its feature level", || {
-                let status = node.admin.status(ANSWERS_WITHIN)?;
-                ensure!(status.cluster_feature_level == status.feature_level, "{status:?}");
-                Ok(())
-            })?;
-        }
-        Ok(Cluster { brokers, dir })
+    fn cluster(&self, count: usize, tables: &str) -> Result<Brokers> {
+        let brokers = Brokers::on_loopback_with(&self.program()?, count, 0, with_tables(tables))?;
+        let is_raised = |it: &BrokerStatus| it.cluster_feature_level == it.feature_level;
+        brokers.until_all("has raised the feature level", is_raised)?;
+        Ok(brokers)
     }
 
     /// Starts a broker with these identity providers and a cache lifetime of `cache_seconds`.
-    fn broker(&self, sources: &[RawProvider], cache_seconds: u32) -> Result<Cluster> {
+    fn broker(&self, sources: &[RawProvider], cache_seconds: u32) -> Result<Brokers> {
         let mut tables = String::new();
         for (number, source) in sources.iter().cloned().enumerate() {
             let (name, cache_seconds) = (format!("source-{number}"), Some(cache_seconds));

@@ -5,8 +5,10 @@ use std::time::Duration;
 use anyhow::Result;
 use broker_config::SOURCES_MAX;
 
-use super::{Cluster, IdentityArgs, print_head, providers};
+use super::{IdentityArgs, providers};
+use crate::brokers::Brokers;
 use crate::load::{self, Plan, Topology};
+use crate::output::print_head;
 use crate::tally::median;
 use crate::target::{Login, Target, Version};
 
@@ -19,8 +21,8 @@ pub(super) fn run(args: &IdentityArgs) -> Result<()> {
     let without = args.broker(&[], 0)?;
     let with = args.broker(&vec![served.source.clone(); SOURCES_MAX], 60)?;
     let mut rows = [
-        (0, "built-in", &without, &without.brokers.login, Vec::new()),
-        (SOURCES_MAX, "built-in", &with, &with.brokers.login, Vec::new()),
+        (0, "built-in", &without, &without.login, Vec::new()),
+        (SOURCES_MAX, "built-in", &with, &with.login, Vec::new()),
         (SOURCES_MAX, "external", &with, &served.logins[0], Vec::new()),
     ];
     for _ in 0..ROUNDS {
@@ -39,8 +41,8 @@ pub(super) fn run(args: &IdentityArgs) -> Result<()> {
     Ok(())
 }
 
-fn settings(args: &IdentityArgs, cluster: &Cluster, login: &Login) -> Result<load::Settings> {
-    let target = cluster.brokers.target(0, false, Version::V311)?;
+fn settings(args: &IdentityArgs, cluster: &Brokers, login: &Login) -> Result<load::Settings> {
+    let target = cluster.target(0, false, Version::V311)?;
     Ok(load::Settings {
         target: Target { login: Some(login.clone()), ..target },
         spread: None,

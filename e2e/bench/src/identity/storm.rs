@@ -8,7 +8,8 @@ use anyhow::{Result, anyhow};
 use futures::stream::{FuturesUnordered, TryStreamExt as _};
 use mqtt_client::Options;
 
-use super::{IdentityArgs, Requester, print_head, providers};
+use super::{IdentityArgs, Requester, providers};
+use crate::output::print_head;
 use crate::process::{allow_connections, runtime, settled};
 use crate::tally::{Latency, Tally};
 use crate::target::{Connection, Target, Version};
@@ -29,7 +30,7 @@ pub(super) fn run(args: &IdentityArgs) -> Result<()> {
         return Ok(());
     };
     let cluster = args.broker(&[source], 3_600)?;
-    let (runtime, target) = (runtime()?, cluster.brokers.target(0, false, Version::V5)?);
+    let (runtime, target) = (runtime()?, cluster.target(0, false, Version::V5)?);
     print_head(
         &format!(
             "{devices} devices connect at once to one broker with PostgreSQL; hashes use one iteration."

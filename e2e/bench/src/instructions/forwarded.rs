@@ -2,12 +2,12 @@
 
 use std::path::Path;
 
-use anyhow::{Context, Result};
+use anyhow::Result;
 use mqtt_client::{Options, QoS};
 
 use super::callgrind::{take_count, under_callgrind};
 use super::workload::{Clients, Traffic, open, subscribe};
-use crate::brokers::{Brokers, ClusterSettings, loopback};
+use crate::brokers::Brokers;
 
 pub(super) const ROWS: [(&str, QoS); 2] = [
     ("a forwarded QoS 0 message", QoS::AtMostOnce),
@@ -16,14 +16,10 @@ pub(super) const ROWS: [(&str, QoS); 2] = [
 
 /// Instructions of both brokers for one message, in a new cluster.
 pub(super) fn count(binaries: &Path, qos: QoS, rounds: u32) -> Result<f64> {
-    let dir = tempfile::tempdir().context("cannot create a temporary directory")?;
-    let (program, places) = (binaries.join("mqtt-broker"), loopback(2, dir.path()));
-    let settings = ClusterSettings { program, dir: dir.path().to_owned(), places, workers: 1 };
-    let Brokers { nodes, login, .. } = &Brokers::start_under(&settings, under_callgrind)?;
-    let connect = |ordinal: usize, client_id| {
-        let password = login.password.as_deref().map(str::as_bytes);
-        open(nodes[ordinal].plain, &Options::new(client_id).login(Some(&login.username), password))
-    };
+    let program = binaries.join("mqtt-broker");
+    let Brokers { nodes, login, .. } =
+        &Brokers::on_loopback_with(&program, 2, 1, |it| Ok(under_callgrind(it)))?;
+    let connect = |ordinal: usize, id| open(nodes[ordinal].plain, &login.add_to(Options::new(id)));
     let subscriber = Box::new(subscribe(connect(1, "subscriber")?, qos)?);
     let publisher = Box::new(connect(0, "publisher")?);
     let mut clients = Clients::Pair { publisher, subscriber, qos, traffic: Traffic::default() };

@@ -4,7 +4,7 @@
 use std::fmt;
 use std::future::poll_fn;
 use std::net::ToSocketAddrs as _;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
@@ -12,7 +12,7 @@ use futures::{StreamExt as _, TryStreamExt as _};
 use mqtt_client::{Error, Options, Packet, PacketId, QoS, request};
 use serde::Serialize;
 
-use crate::brokers::{Brokers, ClusterSettings, Node, loopback};
+use crate::brokers::{Brokers, Node};
 use crate::output::OutputArgs;
 use crate::payload_header::Stamp;
 use crate::process::{allow_connections, runtime, settled};
@@ -110,15 +110,12 @@ struct Bench {
 /// The arguments are invalid, or the benchmark fails.
 pub fn main(args: &InterestArgs) -> Result<()> {
     let filters = args.filters.max(1);
-    let dir = tempfile::tempdir().context("cannot create a temporary directory")?;
-    let mut brokers = match &args.binaries {
-        Some(binaries) => Some(start(binaries, dir.path())?),
-        None => None,
-    };
+    let start = |dir: &PathBuf| Brokers::on_loopback(&dir.join("mqtt-broker"), BROKERS, 0);
+    let mut brokers = args.binaries.as_ref().map(start).transpose()?;
     let (target, peers) = match &brokers {
         Some(brokers) => {
-            let mut all = (0..BROKERS).map(|n| brokers.target(n, true, Version::V5));
-            (all.next().context("no broker")??, all.collect::<Result<_>>()?)
+            let mut all = brokers.targets(true, Version::V5)?;
+            (all.remove(0), all)
         }
         None => named(args)?,
     };
@@ -131,7 +128,7 @@ pub fn main(args: &InterestArgs) -> Result<()> {
         qos: 0,
         load: Duration::ZERO,
     };
-    let started = brokers.iter().flat_map(|brokers| &brokers.nodes).filter_map(Node::pid);
+    let started = brokers.iter().flat_map(Brokers::pids);
     let bench = Bench {
         settings,
         peers,
@@ -147,15 +144,6 @@ pub fn main(args: &InterestArgs) -> Result<()> {
     let (seconds, most) = (report.known_seconds, args.known_max.unwrap_or(f64::INFINITY));
     ensure!(seconds <= most, "propagation took {seconds:.2} s; the limit is {most}");
     Ok(())
-}
-
-fn start(binaries: &Path, dir: &Path) -> Result<Brokers> {
-    Brokers::start(&ClusterSettings {
-        program: binaries.join("mqtt-broker"),
-        dir: dir.to_owned(),
-        places: loopback(BROKERS, dir),
-        workers: 0,
-    })
 }
 
 /// The subscribers' broker and its peers, from the command line.

@@ -14,9 +14,10 @@ use clap::value_parser;
 use futures::future::{join, join_all};
 use mqtt_client::{Options, Session};
 use serde_json::{from_value, json};
+use test_kit::Launcher;
 
-use crate::brokers::{ANSWERS_WITHIN, Brokers, ClusterSettings, loopback, until};
-use crate::process::{allow_connections, binaries, runtime, usage};
+use crate::brokers::{ANSWERS_WITHIN, Brokers, until};
+use crate::process::{allow_connections, binaries, runtime};
 use crate::target::{Connection, Target, Version};
 use publishers::{Load, light};
 use report::Report;
@@ -100,16 +101,12 @@ impl OverloadArgs {
 /// The brokers don't start, their syncs can't be delayed, or one exits. Refusals are only reported.
 pub fn main(args: &OverloadArgs) -> Result<()> {
     allow_connections(usize::from(args.publishers.max(args.devices)) + BROKERS)?;
+    let program = binaries(args.binaries.as_deref())?.join("mqtt-broker");
+    let dir = tempfile::tempdir().context("cannot create a temporary directory")?;
+    let library = compile_slow_sync(dir.path(), args.sync_delay)?;
+    let preload = |launcher: Launcher| Ok(launcher.env("LD_PRELOAD", &library));
     for &scenario in &args.scenarios {
-        let dir = tempfile::tempdir().context("cannot create a temporary directory")?;
-        let settings = ClusterSettings {
-            program: binaries(args.binaries.as_deref())?.join("mqtt-broker"),
-            dir: dir.path().to_owned(),
-            places: loopback(BROKERS, dir.path()),
-            workers: args.workers,
-        };
-        let library = compile_slow_sync(dir.path(), args.sync_delay)?;
-        let brokers = Brokers::start_with_preload(&settings, &library)?;
+        let brokers = Brokers::on_loopback_with(&program, BROKERS, args.workers, preload)?;
         let stream =
             json!({"name": "overload", "topics": ["overload/#"], "retention": {"bytes": 1 << 30}});
         brokers.integrate(vec![Record::of(&StreamRecord(from_value(stream)?))?])?;
@@ -197,8 +194,7 @@ fn raft_term(brokers: &Brokers) -> Result<u64> {
 async fn sample_memory(brokers: &Brokers, is_over: impl Fn() -> bool) -> Result<Vec<u64>> {
     let mut samples = Vec::new();
     while samples.is_empty() || !is_over() {
-        let mut pids = brokers.nodes.iter().filter_map(|node| node.pid());
-        samples.push(pids.try_fold(0, |max, pid| usage(pid).map(|it| it.resident_bytes.max(max)))?);
+        samples.push(brokers.largest_resident_bytes()?);
         tokio::time::sleep(SAMPLE_INTERVAL).await;
     }
     Ok(samples)

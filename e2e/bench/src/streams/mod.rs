@@ -78,11 +78,10 @@ pub fn main(args: &StreamsArgs) -> Result<()> {
     for part in if args.parts.is_empty() { Part::value_variants() } else { &args.parts } {
         print_head(&format!("{part:?}, messages of {PAYLOAD_BYTES} B"), &["what", "measured"]);
         if *part == Part::Dunlin {
-            Brokers::on_loopback(&program, 1, args.workers, |brokers| {
-                let dunlin = dunlin::Dunlin::new(brokers)?;
-                measure(&dunlin, args.messages)?;
-                many_readers::measure(&dunlin, args.readers)
-            })?;
+            let brokers = Brokers::on_loopback(&program, 1, args.workers)?;
+            let dunlin = dunlin::Dunlin::new(&brokers)?;
+            measure(&dunlin, args.messages)?;
+            many_readers::measure(&dunlin, args.readers)?;
         } else if let Some(kafka) = kafka::start(*part == Part::KafkaSynced) {
             measure(&kafka, args.messages)?;
         }
