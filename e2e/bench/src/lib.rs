@@ -16,6 +16,7 @@ pub mod instructions;
 pub mod integrations;
 pub mod interest;
 pub mod load;
+mod mosquitto;
 pub mod output;
 pub mod overload;
 pub mod payload_header;

@@ -208,6 +208,11 @@ fn certificates(file: &Path) -> Result<Vec<CertificateDer<'static>>> {
 }
 
 impl Target {
+    /// A broker that needs neither TLS nor credentials.
+    pub(crate) const fn anonymous(address: SocketAddr, version: Version) -> Self {
+        Self { address, tls: None, login: None, version }
+    }
+
     /// Opens connection number `n`, logs in and waits for CONNACK. On loopback, every 5,000
     /// connections have their own source address, so that ports don't run out.
     ///

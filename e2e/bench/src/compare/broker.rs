@@ -8,8 +8,9 @@ use anyhow::{Context, Result, bail, ensure};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::Value;
-use test_kit::{DEADLINE, Launcher, Process, within};
+use test_kit::{DEADLINE, Process, within};
 
+use crate::mosquitto;
 use crate::target::{Login, Target, Tls, Version};
 
 /// One broker, one user and one ACL rule that is checked on every message, with no feature
@@ -69,35 +70,17 @@ struct Pem {
     key: PathBuf,
 }
 
-/// Starts Dunlin and, with `with_mosquitto`, Mosquitto with the same server certificate. Their files are below `dir`, which
-/// must be empty.
+/// Starts Dunlin and, if it is installed, Mosquitto with the same server certificate.
 ///
 /// # Errors
 /// Dunlin did not start; or Mosquitto did not, though it is installed.
-pub(super) fn start(programs: &Programs, dir: &Path, with_mosquitto: bool) -> Result<Vec<Broker>> {
-    let (dunlin, pem) = start_dunlin(programs, dir)?;
+pub(super) fn start(programs: &Programs) -> Result<Vec<Broker>> {
+    let (dunlin, pem) = start_dunlin(programs)?;
     let mut brokers = vec![dunlin];
-    if with_mosquitto {
-        brokers.push(start_mosquitto(programs, dir, &pem)?);
+    if mosquitto::version(&programs.mosquitto).is_ok() {
+        brokers.push(start_mosquitto(programs, &pem)?);
     }
     Ok(brokers)
-}
-
-/// Mosquitto's version, or why it can't be used.
-pub(super) fn mosquitto_version(programs: &Programs) -> Result<String> {
-    let output = Command::new(&programs.mosquitto)
-        .arg("-h")
-        .env("PATH", path_with_sbin())
-        .output()
-        .with_context(|| format!("cannot start {}", programs.mosquitto.display()))?;
-    let text = String::from_utf8_lossy(&output.stdout).into_owned();
-    let version = text.split_whitespace().skip_while(|word| *word != "version").nth(1);
-    Ok(version.unwrap_or("of unknown version").to_owned())
-}
-
-/// Debian installs Mosquitto in sbin, which is not on a regular user's PATH.
-pub(crate) fn path_with_sbin() -> String {
-    format!("{}:/usr/sbin:/usr/local/sbin", std::env::var("PATH").unwrap_or_default())
 }
 
 /// The state directory of `mqtt-operator local up`, accessed through its CLI.
@@ -131,7 +114,9 @@ impl Local<'_> {
     }
 }
 
-fn start_dunlin(programs: &Programs, dir: &Path) -> Result<(Broker, Pem)> {
+fn start_dunlin(programs: &Programs) -> Result<(Broker, Pem)> {
+    let temporary = tempfile::tempdir().context("cannot create a temporary directory")?;
+    let dir = temporary.path();
     let (manifests, state) = (dir.join("manifests"), dir.join("state"));
     std::fs::create_dir(&manifests)?;
     let (plain, tls) = (test_kit::free_port(), test_kit::free_port());
@@ -159,31 +144,21 @@ fn start_dunlin(programs: &Programs, dir: &Path) -> Result<(Broker, Pem)> {
     let password = String::from_utf8(local.secret("bench-mqtt", "password")?)?;
     let login = Some(Login { username: "bench".to_owned(), password: Some(password) });
     let (plain, tls) = targets(programs, &pem, [plain, tls], login)?;
-    Ok((Broker { name: "Dunlin", plain, tls, pid, _process: Box::new(process) }, pem))
+    Ok((Broker { name: "Dunlin", plain, tls, pid, _process: Box::new((process, temporary)) }, pem))
 }
 
-fn start_mosquitto(programs: &Programs, dir: &Path, pem: &Pem) -> Result<Broker> {
+fn start_mosquitto(programs: &Programs, pem: &Pem) -> Result<Broker> {
     let tls = test_kit::free_port();
-    // Without `user root`, a Mosquitto started by root switches to a user who can't read the key.
     let text = format!(
-        "user root\nallow_anonymous true\nmax_inflight_messages 0\nmax_queued_messages 0\nset_tcp_nodelay true\n\
-         persistence true\npersistence_location {}/\nlog_type none\nlistener {tls} 127.0.0.1\ncertfile {}\nkeyfile {}\nlistener PORT 127.0.0.1\n",
-        dir.display(),
+        "allow_anonymous true\nmax_inflight_messages 0\nmax_queued_messages 0\nset_tcp_nodelay true\n\
+         persistence true\npersistence_location $DIR/\nlog_type none\nlistener {tls} 127.0.0.1\ncertfile {}\nkeyfile {}\nlistener PORT 127.0.0.1\n",
         pem.certificate.display(),
         pem.key.display()
     );
     // Mosquitto opens its listeners in order, so both are open after this.
-    let broker = start_with_conf(&programs.mosquitto, &text)?;
+    let broker = mosquitto::start_with_conf(&programs.mosquitto, &text)?;
     let (plain, tls) = targets(programs, pem, [broker.address.port(), tls], None)?;
     Ok(Broker { name: "Mosquitto", plain, tls, pid: broker.id(), _process: Box::new(broker) })
-}
-
-/// Starts either broker with this mosquitto.conf, and waits until it listens on `PORT`.
-pub(crate) fn start_with_conf(program: &Path, conf: &str) -> Result<Launcher> {
-    let mut broker = Launcher::new(program).env("PATH", path_with_sbin()).graceful();
-    broker.write("mosquitto.conf", conf);
-    broker.listen(&["-c", "mosquitto.conf"])?;
-    Ok(broker)
 }
 
 fn targets(

@@ -1,6 +1,6 @@
 //! `mqtt-bench compare`: runs the same workloads against Dunlin and Mosquitto.
 
-pub(crate) mod broker;
+mod broker;
 mod limits;
 mod measure;
 mod row;
@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 
+use crate::mosquitto;
 use crate::output::Format;
 use crate::process::{FILES_RESERVED, raise_open_files};
 use crate::target::Version;
@@ -125,9 +126,7 @@ impl CompareArgs {
 struct Comparison {
     programs: Programs,
     effort: Effort,
-    with_mosquitto: bool,
     prints: bool,
-    results: Results,
 }
 
 /// `mqtt-bench compare`.
@@ -136,19 +135,16 @@ struct Comparison {
 /// The arguments are invalid, the benchmark fails, or a limit is exceeded with `--strict`.
 pub fn main(args: &CompareArgs) -> Result<()> {
     let (rows, effort, programs) = (args.rows()?, args.effort()?, args.programs()?);
-    let mosquitto = broker::mosquitto_version(&programs);
+    let mosquitto = mosquitto::version(&programs.mosquitto);
     let prints = args.output == Format::Text;
     if prints {
         introduce(&mosquitto, &rows, &effort);
     }
-    let with_mosquitto = mosquitto.is_ok();
-    let mut comparison =
-        Comparison { programs, effort, with_mosquitto, prints, results: Results::default() };
-    comparison.run(&rows)?;
+    let results = Comparison { programs, effort, prints }.run(&rows)?;
     if !prints {
-        println!("{}", serde_json::to_string_pretty(&comparison.results)?);
+        println!("{}", serde_json::to_string_pretty(&results)?);
     }
-    let exceeded = limits::exceeded(&comparison.results);
+    let exceeded = limits::exceeded(&results);
     ensure!(!args.strict || exceeded.is_empty(), "{}", exceeded.join("\n"));
     Ok(())
 }
@@ -180,109 +176,82 @@ fn introduce(mosquitto: &Result<String>, rows: &[Row], effort: &Effort) {
 
 impl Comparison {
     /// Load rows share one pair of brokers. Memory measurements start new brokers.
-    fn run(&mut self, rows: &[Row]) -> Result<()> {
-        let load: Vec<_> = rows
-            .iter()
-            .filter_map(|row| if let Row::Load(load) = row { Some((row, load)) } else { None })
-            .collect();
-        if !load.is_empty() {
-            self.head(LOAD_HEAD);
-            self.with_brokers(|this, brokers| {
-                for (row, load) in load {
-                    let figures = measure::load(load, brokers, &this.effort)?;
-                    let measured = measured(row, figures)?;
-                    this.line(&table::load_row(&measured));
-                    this.results.load.push(measured);
-                }
-                Ok(())
-            })?;
-        }
+    fn run(&self, rows: &[Row]) -> Result<Results> {
+        let (effort, mut results) = (&self.effort, Results::default());
+        let mut shared = Vec::new();
         for row in rows {
-            match row {
-                Row::Load(_) => {}
-                Row::Idle { connections } => self.idle(row, *connections)?,
-                Row::Subscribe { filters } => self.subscribe(row, *filters)?,
-                Row::Returning { is_durable } => self.returning(row, *is_durable)?,
-                Row::IdleBroker => self.at_rest(row)?,
+            if !matches!(row, Row::Load(_)) {
+                shared.clear();
+            } else if shared.is_empty() {
+                shared = broker::start(&self.programs)?;
+            }
+            match *row {
+                Row::Load(load) => {
+                    let figures = measure::load(&load, &shared, effort)?;
+                    self.record(&mut results.load, LOAD_HEAD, table::load_row, row, figures)?;
+                }
+                Row::Idle { connections } => {
+                    let figures = self.on_new_brokers(|it| measure::idle(connections, it))?;
+                    self.record(&mut results.idle, IDLE_HEAD, table::idle_row, row, figures)?;
+                }
+                Row::Subscribe { filters } => {
+                    let figures =
+                        self.on_new_brokers(|it| measure::subscribe(filters, it, effort))?;
+                    let (rows, format) = (&mut results.subscribe, table::subscribe_row);
+                    self.record(rows, SUBSCRIBE_HEAD, format, row, figures)?;
+                }
+                Row::Returning { is_durable } => {
+                    let (brokers, mqtt) = (self.same_config(is_durable)?, self.programs.mqtt);
+                    let figures =
+                        same_config::returning(effort.devices, &brokers, mqtt, effort.rounds)?;
+                    let (rows, format) = (&mut results.returning, table::returning_row);
+                    self.record(rows, RETURNING_HEAD, format, row, figures)?;
+                }
+                Row::IdleBroker => {
+                    let (brokers, mut rows) = (self.same_config(true)?, Vec::new());
+                    let figures = brokers.iter().map(|it| same_config::at_rest(effort.rest, it));
+                    let figures = figures.collect::<Result<_>>()?;
+                    self.record(&mut rows, AT_REST_HEAD, table::at_rest_row, row, figures)?;
+                    results.idle_broker = rows.pop();
+                }
             }
         }
-        Ok(())
+        Ok(results)
     }
 
-    fn idle(&mut self, row: &Row, connections: usize) -> Result<()> {
-        if self.results.idle.is_empty() {
-            self.head(IDLE_HEAD);
-        }
-        self.with_brokers(|this, brokers| {
-            let figures = brokers.iter().map(|broker| measure::idle(connections, broker));
-            let measured = measured(row, figures.collect::<Result<_>>()?)?;
-            this.line(&table::idle_row(&measured));
-            this.results.idle.push(measured);
-            Ok(())
-        })
+    fn on_new_brokers<F>(&self, measure: impl Fn(&Broker) -> Result<F>) -> Result<Vec<F>> {
+        broker::start(&self.programs)?.iter().map(measure).collect()
     }
 
-    fn subscribe(&mut self, row: &Row, filters: usize) -> Result<()> {
-        if self.results.subscribe.is_empty() {
-            self.head(SUBSCRIBE_HEAD);
-        }
-        self.with_brokers(|this, brokers| {
-            let effort = this.effort;
-            let figures = brokers.iter().map(|broker| measure::subscribe(filters, broker, &effort));
-            let measured = measured(row, figures.collect::<Result<_>>()?)?;
-            this.line(&table::subscribe_row(&measured));
-            this.results.subscribe.push(measured);
-            Ok(())
-        })
+    fn same_config(&self, persistence: bool) -> Result<Vec<same_config::Broker>> {
+        let Programs { binaries, mosquitto, .. } = &self.programs;
+        same_config::start(
+            &mosquitto::programs(binaries.join("mqtt-broker"), mosquitto),
+            persistence,
+        )
     }
 
-    fn returning(&mut self, row: &Row, is_durable: bool) -> Result<()> {
-        if self.results.returning.is_empty() {
-            self.head(RETURNING_HEAD);
-        }
-        let dir = tempfile::tempdir().context("cannot create a temporary directory")?;
-        let brokers =
-            same_config::start(&self.programs, dir.path(), self.with_mosquitto, is_durable)?;
-        let figures = same_config::returning(self.effort.devices, &brokers, self.effort.rounds)?;
-        let measured = measured(row, figures)?;
-        self.line(&table::returning_row(&measured));
-        self.results.returning.push(measured);
-        Ok(())
-    }
-
-    fn at_rest(&mut self, row: &Row) -> Result<()> {
-        self.head(AT_REST_HEAD);
-        let dir = tempfile::tempdir().context("cannot create a temporary directory")?;
-        let brokers = same_config::start(&self.programs, dir.path(), self.with_mosquitto, true)?;
-        let figures = brokers.iter().map(|broker| same_config::at_rest(self.effort.rest, broker));
-        let measured = measured(row, figures.collect::<Result<_>>()?)?;
-        self.line(&table::at_rest_row(&measured));
-        self.results.idle_broker = Some(measured);
-        Ok(())
-    }
-
-    fn with_brokers(
-        &mut self,
-        measure: impl FnOnce(&mut Self, &[Broker]) -> Result<()>,
+    /// Adds each broker's `figures` to a table's `rows`, and prints them. The first row also prints
+    /// the table's `head`.
+    fn record<F>(
+        &self,
+        rows: &mut Vec<Measured<F>>,
+        head: &str,
+        format: fn(&Measured<F>) -> String,
+        row: &Row,
+        figures: Vec<F>,
     ) -> Result<()> {
-        let dir = tempfile::tempdir().context("cannot create a temporary directory")?;
-        let brokers = broker::start(&self.programs, dir.path(), self.with_mosquitto)?;
-        measure(self, &brokers)
-    }
-
-    fn head(&self, head: &str) {
-        self.line(&format!("\n{head}"));
-    }
-
-    fn line(&self, line: &str) {
+        let mut figures = figures.into_iter();
+        let dunlin = figures.next().context("no broker was measured")?;
+        let measured =
+            Measured { name: row.name(), title: row.title(), dunlin, mosquitto: figures.next() };
         if self.prints {
-            println!("{line}");
+            if rows.is_empty() {
+                println!("\n{head}");
+            }
+            println!("{}", format(&measured));
         }
+        rows.push(measured);
+        Ok(())
     }
-}
-
-fn measured<F>(row: &Row, figures: Vec<F>) -> Result<Measured<F>> {
-    let mut figures = figures.into_iter();
-    let dunlin = figures.next().context("no broker was measured")?;
-    Ok(Measured { name: row.name(), title: row.title(), dunlin, mosquitto: figures.next() })
 }

@@ -41,6 +41,16 @@ pub(super) enum Row {
 const TOPOLOGIES: [(Topology, usize, usize); 3] =
     [(Topology::Pairs, 10, 10), (Topology::FanIn, 20, 1), (Topology::FanOut, 1, 50)];
 const PAYLOADS: [usize; 2] = [64, 1024];
+/// The workload that the others vary.
+const PAIRS: LoadRow = LoadRow {
+    topology: Topology::Pairs,
+    publishers: 10,
+    subscribers: 10,
+    qos: 0,
+    payload_bytes: 64,
+    is_tls: false,
+    is_durable: false,
+};
 
 impl LoadRow {
     pub(super) fn plan(&self) -> Result<Plan> {
@@ -96,35 +106,17 @@ impl Row {
 
 fn load_rows() -> impl Iterator<Item = LoadRow> {
     let plain = TOPOLOGIES.into_iter().flat_map(|(topology, publishers, subscribers)| {
+        let row = LoadRow { topology, publishers, subscribers, ..PAIRS };
         PAYLOADS.into_iter().flat_map(move |payload_bytes| {
-            (0..3u8).map(move |qos| LoadRow {
-                topology,
-                publishers,
-                subscribers,
-                qos,
-                payload_bytes,
-                is_tls: false,
-                is_durable: false,
-            })
+            (0..3u8).map(move |qos| LoadRow { qos, payload_bytes, ..row })
         })
     });
-    let tls = (0..3u8).map(|qos| LoadRow {
-        topology: Topology::Pairs,
-        publishers: 10,
-        subscribers: 10,
-        qos,
-        payload_bytes: 64,
-        is_tls: true,
-        is_durable: false,
-    });
+    let tls = (0..3u8).map(|qos| LoadRow { qos, is_tls: true, ..PAIRS });
     let durable = [(1, 64), (1, 512), (2, 64)].map(|(qos, payload_bytes)| LoadRow {
-        topology: Topology::Pairs,
-        publishers: 10,
-        subscribers: 10,
         qos,
         payload_bytes,
-        is_tls: false,
         is_durable: true,
+        ..PAIRS
     });
     plain.chain(tls).chain(durable)
 }

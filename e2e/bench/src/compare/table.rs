@@ -50,9 +50,18 @@ pub(super) const RETURNING_HEAD: &str = "| reconnecting devices | CPU-us each: D
 pub(super) const AT_REST_HEAD: &str = "| idle broker | private MB (of which anonymous): Dunlin | Mosquitto | % of a core: Dunlin | Mosquitto | threads: Dunlin | Mosquitto | wake-ups/s: Dunlin | Mosquitto |
 |---|---:|---:|---:|---:|---:|---:|---:|---:|";
 
-/// Formats a result of a broker that may have been skipped.
-fn cell<F>(figures: Option<&F>, show: impl Fn(&F) -> String) -> String {
-    figures.map_or_else(|| "-".to_owned(), show)
+impl<F> Measured<F> {
+    /// Two cells: Dunlin's figure, and Mosquitto's unless it was skipped.
+    fn both(&self, show: impl Fn(&F) -> String) -> String {
+        let mosquitto = self.mosquitto.as_ref().map_or_else(|| "-".to_owned(), &show);
+        format!("{} | {mosquitto}", show(&self.dunlin))
+    }
+
+    /// Three cells: both brokers' costs with `digits` decimals, and their ratio.
+    fn costs(&self, digits: usize, cost: impl Fn(&F) -> f64) -> String {
+        let ratio = ratio(cost(&self.dunlin), self.mosquitto.as_ref().map(&cost));
+        format!("{} | {ratio}", self.both(|it| format!("{:.digits$}", cost(it))))
+    }
 }
 
 /// Dunlin's share of Mosquitto's cost: `1/12.3`, or `1.2` where it costs more.
@@ -73,19 +82,14 @@ fn quantiles(latency: &Latency) -> String {
 }
 
 pub(super) fn load_row(row: &Measured<LoadFigures>) -> String {
-    let (dunlin, mosquitto) = (&row.dunlin, row.mosquitto.as_ref());
     let mut text = format!(
-        "| {} | {:.2} | {} | {} | {:.0} | {} | {} | {} |",
+        "| {} | {} | {} | {} |",
         row.title,
-        dunlin.cpu_micros_per_message,
-        cell(mosquitto, |m| format!("{:.2}", m.cpu_micros_per_message)),
-        ratio(dunlin.cpu_micros_per_message, mosquitto.map(|m| m.cpu_micros_per_message)),
-        dunlin.messages_per_second,
-        cell(mosquitto, |m| format!("{:.0}", m.messages_per_second)),
-        quantiles(&dunlin.latency_micros),
-        cell(mosquitto, |m| quantiles(&m.latency_micros)),
+        row.costs(2, |it| it.cpu_micros_per_message),
+        row.both(|it| format!("{:.0}", it.messages_per_second)),
+        row.both(|it| quantiles(&it.latency_micros)),
     );
-    for (name, figures) in [("Dunlin", Some(dunlin)), ("Mosquitto", mosquitto)] {
+    for (name, figures) in [("Dunlin", Some(&row.dunlin)), ("Mosquitto", row.mosquitto.as_ref())] {
         if let Some(lost) = figures.map(|figures| figures.lost).filter(|lost| *lost > 0) {
             let _ = write!(text, " **{name} lost {lost}**");
         }
@@ -94,74 +98,53 @@ pub(super) fn load_row(row: &Measured<LoadFigures>) -> String {
 }
 
 pub(super) fn idle_row(row: &Measured<IdleFigures>) -> String {
-    let (dunlin, mosquitto) = (&row.dunlin, row.mosquitto.as_ref());
     format!(
-        "| {} | {:.2} | {} | {:.1} | {} | {} | {:.0} | {} |",
+        "| {} | {} | {} | {} |",
         row.title,
-        dunlin.bytes_per_connection / 1000.0,
-        cell(mosquitto, |m| format!("{:.2}", m.bytes_per_connection / 1000.0)),
-        dunlin.cpu_micros_per_connection,
-        cell(mosquitto, |m| format!("{:.1}", m.cpu_micros_per_connection)),
-        ratio(dunlin.cpu_micros_per_connection, mosquitto.map(|m| m.cpu_micros_per_connection)),
-        dunlin.opened_per_second,
-        cell(mosquitto, |m| format!("{:.0}", m.opened_per_second)),
+        row.both(|it| format!("{:.2}", it.bytes_per_connection / 1000.0)),
+        row.costs(1, |it| it.cpu_micros_per_connection),
+        row.both(|it| format!("{:.0}", it.opened_per_second)),
     )
 }
 
 pub(super) fn subscribe_row(row: &Measured<SubscribeFigures>) -> String {
-    let (dunlin, mosquitto) = (&row.dunlin, row.mosquitto.as_ref());
     let messages = |f: &SubscribeFigures| {
         let [without, with] = f.cpu_micros_per_message;
         format!("{without:.2} -> {with:.2}")
     };
     format!(
-        "| {} | {:.2} | {} | {} | {:.0} | {} | {:.0} | {} | {} | {} |",
+        "| {} | {} | {} | {} | {} |",
         row.title,
-        dunlin.cpu_micros_per_subscription,
-        cell(mosquitto, |m| format!("{:.2}", m.cpu_micros_per_subscription)),
-        ratio(dunlin.cpu_micros_per_subscription, mosquitto.map(|m| m.cpu_micros_per_subscription)),
-        dunlin.bytes_per_subscription,
-        cell(mosquitto, |m| format!("{:.0}", m.bytes_per_subscription)),
-        dunlin.subscriptions_per_second,
-        cell(mosquitto, |m| format!("{:.0}", m.subscriptions_per_second)),
-        messages(dunlin),
-        cell(mosquitto, messages),
+        row.costs(2, |it| it.cpu_micros_per_subscription),
+        row.both(|it| format!("{:.0}", it.bytes_per_subscription)),
+        row.both(|it| format!("{:.0}", it.subscriptions_per_second)),
+        row.both(messages),
     )
 }
 
 pub(super) fn returning_row(row: &Measured<reconnect::Report>) -> String {
-    let (dunlin, mosquitto) = (&row.dunlin, row.mosquitto.as_ref());
-    let micros = |r: &reconnect::Report| r.cpu_micros_per_device.unwrap_or_default();
     format!(
-        "| {} | {:.1} | {} | {} | {:.0} | {} | {:.1} |",
+        "| {} | {} | {} | {:.1} |",
         row.title,
-        micros(dunlin),
-        cell(mosquitto, |m| format!("{:.1}", micros(m))),
-        ratio(micros(dunlin), mosquitto.map(micros)),
-        dunlin.devices_per_second,
-        cell(mosquitto, |m| format!("{:.0}", m.devices_per_second)),
-        dunlin.generator_cpu_micros_per_device,
+        row.costs(1, |it| it.cpu_micros_per_device.unwrap_or_default()),
+        row.both(|it| format!("{:.0}", it.devices_per_second)),
+        row.dunlin.generator_cpu_micros_per_device,
     )
 }
 
 pub(super) fn at_rest_row(row: &Measured<IdleUsage>) -> String {
-    let (dunlin, mosquitto) = (&row.dunlin, row.mosquitto.as_ref());
     let megabytes = |rest: &IdleUsage| {
         let [all, in_no_file] =
             [rest.private_bytes, rest.anonymous_bytes].map(|bytes| bytes as f64 / 1e6);
         format!("{all:.1} ({in_no_file:.1})")
     };
     format!(
-        "| {} | {} | {} | {:.3} | {} | {} | {} | {:.1} | {} |",
+        "| {} | {} | {} | {} | {} |",
         row.title,
-        megabytes(dunlin),
-        cell(mosquitto, megabytes),
-        dunlin.cpu_percent,
-        cell(mosquitto, |m| format!("{:.3}", m.cpu_percent)),
-        dunlin.threads,
-        cell(mosquitto, |m| m.threads.to_string()),
-        dunlin.wakes_per_second,
-        cell(mosquitto, |m| format!("{:.1}", m.wakes_per_second)),
+        row.both(megabytes),
+        row.both(|it| format!("{:.3}", it.cpu_percent)),
+        row.both(|it| it.threads.to_string()),
+        row.both(|it| format!("{:.1}", it.wakes_per_second)),
     )
 }
 

@@ -1,6 +1,5 @@
 //! The brokers of `mqtt-bench devices`. Each round starts new ones on loopback.
 
-use std::net::{Ipv4Addr, SocketAddr};
 use std::path::Path;
 use std::time::Duration;
 
@@ -10,7 +9,7 @@ use test_servers::Pki;
 use super::peers;
 use super::row::Row;
 use crate::brokers::Brokers;
-use crate::compare::broker::start_with_conf;
+use crate::mosquitto::start_with_conf;
 use crate::target::{Target, Tls, Version};
 
 const CLUSTER_BROKERS: usize = 3;
@@ -62,9 +61,8 @@ impl Servers {
     }
 
     fn peer(nodes: Vec<peers::Node>, helper: impl Send + 'static) -> Self {
-        let target = |address| Target { address, tls: None, login: None, version: Version::V311 };
         Self {
-            targets: nodes.iter().map(|it| target(it.1)).collect(),
+            targets: nodes.iter().map(|it| Target::anonymous(it.1, Version::V311)).collect(),
             pids: nodes.iter().map(|it| it.0.id()).collect(),
             _processes: Box::new((nodes, helper)),
         }
@@ -81,9 +79,8 @@ impl Servers {
         std::fs::write(dir.join("acls"), ACLS)?;
         let dir = dir.display();
         let optional = |is_set: bool, lines: String| if is_set { lines } else { String::new() };
-        // Without `user root`, a Mosquitto started by root switches to a user who can't read the key.
         let conf = [
-            "user root\nallow_anonymous true\nlog_type error\nset_tcp_nodelay true\n".to_owned(),
+            "allow_anonymous true\nlog_type error\nset_tcp_nodelay true\n".to_owned(),
             "max_inflight_messages 1000\nmax_queued_messages 60000\n".to_owned(),
             optional(row.is_durable, format!("persistence true\npersistence_location {dir}/\n")),
             optional(row.has_acls, format!("acl_file {dir}/acls\n")),
@@ -92,12 +89,8 @@ impl Servers {
         ];
         let broker = start_with_conf(program, &conf.concat())?;
         let tls = row.is_tls.then(|| Tls::read(&pki.path("ca.crt"), None, "localhost"));
-        let target = Target {
-            address: SocketAddr::from((Ipv4Addr::LOCALHOST, broker.address.port())),
-            tls: tls.transpose()?,
-            login: None,
-            version: Version::V311,
-        };
+        let target =
+            Target { tls: tls.transpose()?, ..Target::anonymous(broker.address, Version::V311) };
         Ok(Self { targets: vec![target], pids: vec![broker.id()], _processes: Box::new(broker) })
     }
 }

@@ -3,7 +3,6 @@
 
 pub(crate) mod guests;
 
-use std::any::Any;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
@@ -13,15 +12,14 @@ use anyhow::{Context, Result, bail, ensure};
 use clap::value_parser;
 use mqtt_client::ProtocolVersion::V5;
 use mqtt_client::{Message, Packet, PacketId, QoS, Session, request};
+use test_kit::Launcher;
 
-use crate::compare::same_config::start_one;
-use crate::idle_usage;
 use crate::instructions::workload::{self, Connection, TOPIC, Traffic, Work};
 use crate::output::print_head;
 use crate::process::{binaries, usage};
 use crate::queued::broker::Broker;
 use crate::tally::{Latency, Tally, median};
-use crate::target::Version;
+use crate::{idle_usage, mosquitto};
 use guests::{EDITED, PAYLOAD};
 
 /// The topic of the greedy module.
@@ -51,16 +49,9 @@ pub struct ExtensionsArgs {
     rounds: u32,
 }
 
-/// A running broker, stopped when dropped.
-struct Running {
-    address: SocketAddr,
-    pid: u32,
-    _broker: Box<dyn Any>,
-}
-
 struct Row {
     name: &'static str,
-    broker: Running,
+    broker: Launcher,
     idle_bytes: u64,
     /// The CPU-µs of a message in each round.
     micros: Vec<f64>,
@@ -71,9 +62,9 @@ struct Row {
 /// # Errors
 /// Dunlin does not start or does not call its module, or a message does not arrive as it should.
 pub fn main(args: &ExtensionsArgs) -> Result<()> {
-    let (binaries, length) =
-        (binaries(args.binaries.as_deref())?, Duration::from_secs(args.seconds));
-    let mut groups = start_all(&binaries, &args.mosquitto)?;
+    let program = binaries(args.binaries.as_deref())?.join("mqtt-broker");
+    let length = Duration::from_secs(args.seconds);
+    let mut groups = start_all(&program, &args.mosquitto)?;
     for _ in 0..args.rounds {
         for row in groups.iter_mut().flatten() {
             row.micros.push(cpu_micros(&row.broker, length).context(row.name)?);
@@ -90,15 +81,15 @@ pub fn main(args: &ExtensionsArgs) -> Result<()> {
         }
     }
     println!();
-    beside_a_greedy_guest(&binaries, 4 * length)
+    beside_a_greedy_guest(&program, 4 * length)
 }
 
 /// Starts the Dunlin and Mosquitto rows. The first of each is the baseline.
-fn start_all(binaries: &Path, program: &Path) -> Result<[Vec<Row>; 2]> {
+fn start_all(program: &Path, mosquitto: &Path) -> Result<[Vec<Row>; 2]> {
     let dir = tempfile::tempdir().context("cannot create a temporary directory")?;
-    let with = |module: Vec<u8>| dunlin(binaries, Some((&module[..], TOPIC)));
+    let with = |module: Vec<u8>| dunlin(program, Some((&module[..], TOPIC)));
     let mut ours = vec![
-        Row::new("Dunlin without an extension", dunlin(binaries, None)?, PAYLOAD)?,
+        Row::new("Dunlin without an extension", dunlin(program, None)?, PAYLOAD)?,
         Row::new(guests::BY_WORDS, with(guests::by_words())?, PAYLOAD)?,
         Row::new(guests::BY_BYTES, with(guests::by_bytes())?, PAYLOAD)?,
     ];
@@ -106,11 +97,10 @@ fn start_all(binaries: &Path, program: &Path) -> Result<[Vec<Row>; 2]> {
         Ok(module) => ours.push(Row::new("a hook that edits JSON", with(module)?, EDITED)?),
         Err(error) => println!("skipping the JSON edit: {error:#}\n"),
     }
-    let start = |plugin: PathBuf| -> Result<[Running; 2]> {
-        Ok([
-            mosquitto(program, "")?,
-            mosquitto(program, &format!("plugin {}\n", plugin.display()))?,
-        ])
+    let start = |plugin: PathBuf| -> Result<[Launcher; 2]> {
+        let without = "allow_anonymous true\nset_tcp_nodelay true\n";
+        let with = format!("{without}plugin {}\n", plugin.display());
+        Ok([mosquitto::start(mosquitto, without)?, mosquitto::start(mosquitto, &with)?])
     };
     let theirs = match guests::edit_plugin(dir.path()).and_then(start) {
         Ok([without, with]) => vec![
@@ -126,36 +116,25 @@ fn start_all(binaries: &Path, program: &Path) -> Result<[Vec<Row>; 2]> {
 }
 
 /// Starts Dunlin, with a module on a topic or without any.
-fn dunlin(binaries: &Path, extension: Option<(&[u8], &str)>) -> Result<Running> {
-    let dir = tempfile::tempdir().context("cannot create a temporary directory")?;
-    let mut broker = Broker::new(binaries, dir, "workers = 1", 0);
+fn dunlin(program: &Path, extension: Option<(&[u8], &str)>) -> Result<Launcher> {
+    let mut broker = Broker::new(Launcher::new(program), "workers = 1", 0);
     if let Some((module, topic)) = extension {
         broker.append(&guests::table(broker.directory.path(), module, topic)?);
     }
     broker.start()?;
-    let (address, pid) = (broker.address, broker.id());
     if let Some((_, topic)) = extension {
-        guests::until_called(address, topic)?;
+        guests::until_called(broker.address, topic)?;
     }
-    Ok(Running { address, pid, _broker: Box::new(broker) })
-}
-
-/// Starts Mosquitto with further `lines` in its configuration.
-fn mosquitto(program: &Path, lines: &str) -> Result<Running> {
-    let dir = tempfile::tempdir().context("cannot create a temporary directory")?;
-    let lines = format!("allow_anonymous true\nset_tcp_nodelay true\n{lines}");
-    let broker = start_one(Version::V5, "Mosquitto", program, dir.path(), &lines)?;
-    let (address, pid) = (broker.target.address, broker.pid);
-    Ok(Running { address, pid, _broker: Box::new((broker, dir)) })
+    Ok(broker.launcher)
 }
 
 impl Row {
     /// Checks that a message arrives as `wanted`, and records the idle memory usage.
-    fn new(name: &'static str, broker: Running, wanted: &str) -> Result<Self> {
+    fn new(name: &'static str, broker: Launcher, wanted: &str) -> Result<Self> {
         let mut client = workload::subscribed(broker.address, Session::Clean, QoS::AtMostOnce)?;
         round_trip(&mut client, wanted).context(name)?;
         drop(client);
-        let idle_bytes = idle_usage::watch(broker.pid, Duration::from_secs(1))?.anonymous_bytes;
+        let idle_bytes = idle_usage::watch(broker.id(), Duration::from_secs(1))?.anonymous_bytes;
         Ok(Self { name, broker, idle_bytes, micros: Vec::new() })
     }
 }
@@ -171,19 +150,19 @@ fn round_trip(client: &mut Connection, wanted: &str) -> Result<()> {
 }
 
 /// The broker's CPU-µs for one message.
-fn cpu_micros(broker: &Running, length: Duration) -> Result<f64> {
+fn cpu_micros(broker: &Launcher, length: Duration) -> Result<f64> {
     let work = Work::Messages { qos: QoS::AtMostOnce, is_durable: false };
     let mut clients = work.connect(broker.address, Traffic::of(PAYLOAD.into()))?;
     clients.run(100)?;
-    let (before, start, mut messages) = (usage(broker.pid)?.cpu, Instant::now(), 0.0);
+    let (before, start, mut messages) = (usage(broker.id())?.cpu, Instant::now(), 0.0);
     while start.elapsed() < length {
         messages += f64::from(clients.run(10)?);
     }
-    Ok(usage(broker.pid)?.cpu.saturating_sub(before).as_secs_f64() * 1e6 / messages)
+    Ok(usage(broker.id())?.cpu.saturating_sub(before).as_secs_f64() * 1e6 / messages)
 }
 
-fn beside_a_greedy_guest(binaries: &Path, length: Duration) -> Result<()> {
-    let broker = dunlin(binaries, Some((&guests::greedy()[..], GREEDY_TOPIC)))?;
+fn beside_a_greedy_guest(program: &Path, length: Duration) -> Result<()> {
+    let broker = dunlin(program, Some((&guests::greedy()[..], GREEDY_TOPIC)))?;
     let (address, is_over) = (broker.address, AtomicBool::new(false));
     let alone = round_trips(address, length)?;
     let (beside, calls) = std::thread::scope(|scope| {

@@ -7,10 +7,9 @@ use anyhow::{Context, Result};
 use super::FleetArgs;
 use super::harness::{Devices, Harness};
 use super::table::{Table, note};
-use crate::compare::broker::path_with_sbin;
 use crate::compare::same_config;
-use crate::idle;
 use crate::target::{Tls, Version};
+use crate::{idle, mosquitto};
 
 /// Reconnect rounds; the median is reported.
 const ROUNDS: usize = 3;
@@ -66,19 +65,11 @@ const RETURNING_MAX: u32 = 3_000;
 
 /// Measures Dunlin and Mosquitto alternately, with the same mosquitto.conf.
 pub(super) fn returning(args: &FleetArgs, table: &mut Table) -> Result<()> {
-    let mut probe = std::process::Command::new(&args.mosquitto);
-    let mosquitto = probe.arg("-h").env("PATH", path_with_sbin()).output().ok();
-    let mut programs = vec![("Dunlin", args.dir()?.join("mqtt-broker"))];
-    programs.extend(mosquitto.map(|_| ("Mosquitto", args.mosquitto.clone())));
+    let programs = mosquitto::programs(args.dir()?.join("mqtt-broker"), &args.mosquitto);
     for (persistence, place) in [(false, "in memory"), (true, "on disk")] {
-        let dir = tempfile::tempdir().context("cannot create a temporary directory")?;
-        let lines = format!("persistence {persistence}\nallow_anonymous true\n");
-        let brokers = programs.iter().map(|(name, program)| {
-            same_config::start_one(Version::V311, name, program, dir.path(), &lines)
-        });
-        let brokers = brokers.collect::<Result<Vec<_>>>()?;
+        let brokers = same_config::start(&programs, persistence)?;
         let devices = args.connections.min(RETURNING_MAX) as usize;
-        let reports = same_config::returning(devices, &brokers, ROUNDS)?;
+        let reports = same_config::returning(devices, &brokers, Version::V311, ROUNDS)?;
         let mut micros = reports.iter().filter_map(|report| report.cpu_micros_per_device);
         let own = micros.next().context("no broker was measured")?;
         let what = format!("CPU time for a device to resume its session {place}, on one broker");

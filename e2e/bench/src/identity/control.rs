@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 use super::{ANSWERS_WITHIN, IdentityArgs, Requester, cpu};
 use crate::brokers::until;
-use crate::compare::same_config::start_one;
+use crate::mosquitto;
 use crate::output::print_head;
 use crate::process::{runtime, settled, usage};
 use crate::tally::Tally;
@@ -85,8 +85,9 @@ fn stand_alone(
         args.plugin,
         file.display()
     );
-    let broker = start_one(Version::V5, "broker", program, dir.path(), &lines)?;
-    Administrator::connect(broker.target.clone())?.measure(args, &[broker.pid], clients)
+    let broker = mosquitto::start(program, &lines)?;
+    let target = Target::anonymous(broker.address, Version::V5);
+    Administrator::connect(target)?.measure(args, &[broker.id()], clients)
 }
 
 fn rule(acl_type: &str, topic: &str) -> Value {

@@ -5,18 +5,16 @@ use std::net::SocketAddr;
 use anyhow::{Result, anyhow};
 
 use super::{FILTER, IntegrationsArgs, TOPIC, timed};
-use crate::compare::same_config::start_one;
+use crate::mosquitto;
 use crate::output::print_head;
 use crate::queued::client::Client;
-use crate::storm::is_installed;
-use crate::target::Version;
 
 const PAYLOAD_BYTES: usize = 64;
 /// Messages in flight on each link.
 const WINDOW: u16 = 1000;
 
 pub(super) fn run(args: &IntegrationsArgs) -> Result<()> {
-    if !is_installed(&args.mosquitto) {
+    if mosquitto::version(&args.mosquitto).is_err() {
         println!("Mosquitto is not installed.");
         return Ok(());
     }
@@ -41,21 +39,20 @@ pub(super) fn run(args: &IntegrationsArgs) -> Result<()> {
 
 /// Bridges from Dunlin with these top-level `keys`, or else from Mosquitto.
 fn measure(args: &IntegrationsArgs, keys: Option<&str>) -> Result<[f64; 2]> {
-    let dir = tempfile::tempdir()?;
-    let mosquitto = |name, more: &str| {
+    let mosquitto = |more: &str| {
         let lines = format!(
             "allow_anonymous true\nset_tcp_nodelay true\nmax_queued_messages 0\nmax_inflight_messages {WINDOW}\n{more}"
         );
-        start_one(Version::V311, name, &args.mosquitto, dir.path(), &lines)
+        mosquitto::start(&args.mosquitto, &lines)
     };
-    let far = mosquitto("far", "")?;
-    let address = far.target.address;
+    let far = mosquitto("")?;
+    let address = far.address;
     let Some(keys) = keys else {
         let lines = format!(
             "connection far\naddress {address}\nbridge_protocol_version mqttv50\ntopic {FILTER} out 1\n"
         );
-        let near = mosquitto("near", &lines)?;
-        return relay(near.pid, near.target.address, address, args.messages);
+        let near = mosquitto(&lines)?;
+        return relay(near.id(), near.address, address, args.messages);
     };
     let tables = format!(
         "[[bridge]]

@@ -10,8 +10,9 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result};
+use anyhow::Result;
 use clap::{ValueEnum, value_parser};
+use test_kit::Launcher;
 
 use crate::process::{binaries, usage};
 use crate::queued::broker::Broker;
@@ -83,9 +84,8 @@ pub fn main(args: &IntegrationsArgs) -> Result<()> {
 impl IntegrationsArgs {
     /// Starts a broker with these top-level `keys` and further `tables`.
     fn dunlin(&self, keys: &str, tables: &str) -> Result<Broker> {
-        let dir = tempfile::tempdir().context("cannot create a temporary directory")?;
-        let binaries = binaries(self.binaries.as_deref())?;
-        let mut broker = Broker::new(&binaries, dir, keys, self.messages as usize);
+        let program = binaries(self.binaries.as_deref())?.join("mqtt-broker");
+        let mut broker = Broker::new(Launcher::new(program), keys, self.messages as usize);
         broker.append(tables);
         broker.start()?;
         Ok(broker)

@@ -69,7 +69,7 @@ fn measure(args: &IntegrationsArgs, rules: u32) -> Result<[f64; 5]> {
 /// The topics start like the rules' filter, so a look-up can't end at the first level.
 fn not_matching(broker: &Broker) -> Result<f64> {
     let report = load::run(&load::Settings {
-        target: Target { address: broker.address, tls: None, login: None, version: Version::V311 },
+        target: Target::anonymous(broker.address, Version::V311),
         spread: None,
         pids: vec![broker.id()],
         topology: Topology::Pairs,

@@ -4,7 +4,6 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use tempfile::TempDir;
 use test_kit::{Launcher, Process, within};
 
 use super::client::Client;
@@ -18,16 +17,15 @@ const OPEN_FILES: u64 = 4096;
 
 /// A broker's binary, configuration and process.
 pub(crate) struct Broker {
-    launcher: Launcher,
+    pub(crate) launcher: Launcher,
 }
 
 test_kit::deref_to_launcher!(Broker);
 
 impl Broker {
     /// Writes a configuration that ends with the table `[sessions]`, and allows `messages` in a queue.
-    pub(crate) fn new(binaries: &Path, directory: TempDir, keys: &str, messages: usize) -> Self {
-        let launcher = Launcher::in_directory(binaries.join("mqtt-broker"), directory)
-            .standalone(&format!("{keys}\n[policy]"));
+    pub(crate) fn new(launcher: Launcher, keys: &str, messages: usize) -> Self {
+        let launcher = launcher.standalone(&format!("{keys}\n[policy]"));
         launcher.append(&format!(
             "limits = {{ connections = 20000, connections_per_second = 1000000 }}\n[sessions]\n\
              queued_messages_max = {}\ndurable_bytes_max = {}\n",

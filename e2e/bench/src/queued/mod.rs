@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
 use serde::Serialize;
+use test_kit::Launcher;
 
 use crate::output::OutputArgs;
 use crate::process::usage;
@@ -124,7 +125,8 @@ pub(crate) fn run(args: &QueuedArgs) -> Result<Report> {
         None => tempfile::tempdir(),
     };
     let folder = folder.context("cannot create the broker's directory")?;
-    let mut broker = Broker::new(&binaries, folder, &args.configuration, per_session);
+    let launcher = Launcher::in_directory(binaries.join("mqtt-broker"), folder);
+    let mut broker = Broker::new(launcher, &args.configuration, per_session);
     broker.start()?;
     let started = usage(broker.id())?.resident_bytes;
     let empty = make_sessions(&broker, args.sessions)?;

@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, bail, ensure};
 use clap::value_parser;
 use mqtt_client::{Packet, QoS, Session};
+use test_kit::Launcher;
 
 use crate::instructions::workload::{self, Traffic};
 use crate::output::print_head;
@@ -61,9 +62,8 @@ pub fn main(args: &SchemasArgs) -> Result<()> {
 
 /// The CPU-µs of the broker and of the consumer for one message. Without a `validator`, the broker checks.
 fn measure(args: &SchemasArgs, sample: Sample, validator: Option<Validator>) -> Result<[f64; 2]> {
-    let dir = tempfile::tempdir().context("cannot create a temporary directory")?;
-    let binaries = binaries(args.binaries.as_deref())?;
-    let mut broker = Broker::new(&binaries, dir, "workers = 1", 0);
+    let program = binaries(args.binaries.as_deref())?.join("mqtt-broker");
+    let mut broker = Broker::new(Launcher::new(program), "workers = 1", 0);
     if validator.is_none() {
         broker.append(&sample.table()?);
     }

@@ -3,7 +3,6 @@
 mod round;
 
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use anyhow::{Context, Result};
@@ -11,8 +10,7 @@ use clap::value_parser;
 use operator_pki::LeafRequest;
 use test_servers::Pki;
 
-use crate::compare::broker::path_with_sbin;
-use crate::compare::same_config::start_one;
+use crate::mosquitto;
 use crate::output::print_head;
 use crate::process::{allow_connections, binaries};
 use crate::target::{Target, Tls, Version};
@@ -52,26 +50,25 @@ pub fn main(args: &StormArgs) -> Result<()> {
     let dir = tempfile::tempdir().context("cannot create a temporary directory")?;
     let files = Pki::new(dir.path(), 0);
     files.write_leaf("device", &LeafRequest::client("device", Duration::from_secs(86_400)));
-    let mut programs = vec![("Dunlin", binaries(args.binaries.as_deref())?.join("mqtt-broker"))];
-    match is_installed(&args.mosquitto) {
-        true => programs.push(("Mosquitto", args.mosquitto.clone())),
-        false => println!("Skipping Mosquitto: install it, or set --mosquitto.\n"),
+    let dunlin = binaries(args.binaries.as_deref())?.join("mqtt-broker");
+    let programs = mosquitto::programs(dunlin, &args.mosquitto);
+    if programs.len() == 1 {
+        println!("Skipping Mosquitto: install it, or set --mosquitto.\n");
     }
     let title = format!("{} devices connect at once over TLS 1.3, with P-256 keys.", args.devices);
     print_head(&title, &COLUMNS);
     let mut rounds = 0;
     for (fleet, has_certificates) in [("anonymous", false), ("certificates", true)] {
         let (lines, tls) = setting(dir.path(), has_certificates)?;
-        let place = dir.path().join(fleet);
-        std::fs::create_dir(&place)?;
         for (name, program) in &programs {
-            let broker = start_one(Version::V5, name, program, &place, &lines)?;
-            let with = |tls| Target { tls: Some(tls), ..broker.target.clone() };
+            let broker = mosquitto::start(program, &lines)?;
+            let with =
+                |tls| Target { tls: Some(tls), ..Target::anonymous(broker.address, Version::V5) };
             let devices: Vec<_> = (0..args.devices).map(|_| with(tls.with_own_tickets())).collect();
             for handshake in ["full", "by ticket"] {
                 rounds += 1;
                 let within = Duration::from_secs(args.seconds);
-                let round = Round { number: rounds, devices: &devices, pid: broker.pid, within };
+                let round = Round { number: rounds, devices: &devices, pid: broker.id(), within };
                 let report = round.run(&with(tls.clone())).with_context(|| name.to_string())?;
                 println!("| {fleet}, {handshake} | {name} | {report} |");
             }
@@ -93,9 +90,4 @@ fn setting(dir: &Path, has_certificates: bool) -> Result<(String, Tls)> {
     let pair = has_certificates.then_some((chain.as_path(), key.as_path()));
     // Devices trust the intermediate in the server's file, which saves the generator a signature each.
     Ok((lines, Tls::read(&dir.join("tls.crt"), pair, "localhost")?))
-}
-
-pub(crate) fn is_installed(mosquitto: &Path) -> bool {
-    let mut help = Command::new(mosquitto);
-    help.arg("-h").env("PATH", path_with_sbin()).stdout(Stdio::null()).status().is_ok()
 }
