@@ -8,7 +8,7 @@ use futures::{StreamExt, TryStreamExt};
 use mqtt_client::{Options, PacketId, ReasonCode, request};
 use serde::Serialize;
 
-use crate::load::{self, Plan, Topology};
+use crate::load;
 use crate::output::OutputArgs;
 use crate::process::{allow_connections, runtime, settled};
 use crate::target::{Connection, Target, TargetArgs};
@@ -125,7 +125,7 @@ pub fn run(settings: &Settings) -> Result<Report> {
         (!settings.load.is_zero()).then(|| load::run(&load_settings(settings))).transpose()
     };
     let load_before = load(settings)?;
-    let (held, mut report) = runtime()?.block_on(subscribe_all(settings))?;
+    let (held, mut report) = runtime()?.block_on(measure(settings))?;
     report.load_before = load_before;
     report.load_after = load(settings)?;
     drop(held);
@@ -133,44 +133,21 @@ pub fn run(settings: &Settings) -> Result<Report> {
 }
 
 fn load_settings(settings: &Settings) -> load::Settings {
-    load::Settings {
-        is_durable: false,
-        target: settings.target.clone(),
-        spread: None,
-        pids: settings.pid.into_iter().collect(),
-        topology: Topology::Pairs,
-        plan: Plan { groups: 10, publishers: 1, subscribers: 1 },
-        qos: 0,
-        payload_bytes: 64,
-        window: None,
-        warm_up: settings.load.min(Duration::from_millis(500)),
-        length: settings.load,
-        rate: None,
-        threads: 2,
-        topic: settings.filter.split('/').next().unwrap_or("bench").to_owned(),
-    }
+    let (target, pids) = (settings.target.clone(), Vec::from_iter(settings.pid));
+    let warm_up = settings.load.min(Duration::from_millis(500));
+    let topic = settings.filter.split('/').next().unwrap_or("bench").to_owned();
+    load::Settings { topic, ..load::Settings::pairs(target, pids, warm_up, settings.load) }
 }
 
-async fn subscribe_all(settings: &Settings) -> Result<(Vec<Connection>, Report)> {
-    let mut opening = futures::stream::iter(0..settings.connections)
-        .map(|n| open(settings, n))
-        .buffered(SUBSCRIBING);
-    let mut connections = Vec::with_capacity(settings.connections);
-    while let Some(connection) = opening.try_next().await? {
-        connections.push(connection);
-    }
-    drop(opening);
+async fn measure(settings: &Settings) -> Result<(Vec<Connection>, Report)> {
+    let mut connections = open_all(settings).await?;
     // The connections are not part of the cost of a subscription.
     let before = match settings.pid {
         Some(pid) => Some(settled(pid, SETTLES_WITHIN).await?),
         None => None,
     };
     let began = Instant::now();
-    futures::stream::iter(connections.iter_mut().enumerate())
-        .map(|(n, connection)| subscribe_one(settings, n, connection))
-        .buffer_unordered(SUBSCRIBING)
-        .try_collect::<()>()
-        .await?;
+    subscribe_all(settings, &mut connections).await?;
     let seconds = began.elapsed().as_secs_f64();
     let count = settings.filters as f64;
     let (mut cpu, mut bytes) = (None, None);
@@ -192,19 +169,33 @@ async fn subscribe_all(settings: &Settings) -> Result<(Vec<Connection>, Report)>
     Ok((connections, report))
 }
 
-/// Opens connection `n`.
-pub(crate) async fn open(settings: &Settings, n: usize) -> Result<Connection> {
-    let client_id = format!("bench-{}-filters-{n}", std::process::id());
-    let (connection, _) = settings.target.connect(n, Options::new(&client_id)).await?;
-    Ok(connection)
+/// Opens the connections that will hold the filters.
+pub(crate) async fn open_all(settings: &Settings) -> Result<Vec<Connection>> {
+    let open = async |n| {
+        let client_id = format!("bench-{}-filters-{n}", std::process::id());
+        Ok(settings.target.connect(n, Options::new(&client_id)).await?.0)
+    };
+    futures::stream::iter(0..settings.connections)
+        .map(open)
+        .buffered(SUBSCRIBING)
+        .try_collect()
+        .await
+}
+
+/// Subscribes each connection to its share of the filters.
+pub(crate) async fn subscribe_all(
+    settings: &Settings,
+    connections: &mut [Connection],
+) -> Result<()> {
+    futures::stream::iter(connections.iter_mut().enumerate())
+        .map(|(n, connection)| subscribe_one(settings, n, connection))
+        .buffer_unordered(SUBSCRIBING)
+        .try_collect()
+        .await
 }
 
 /// Subscribes connection `n` to its share of the filters, one packet after the other.
-pub(crate) async fn subscribe_one(
-    settings: &Settings,
-    n: usize,
-    connection: &mut Connection,
-) -> Result<()> {
+async fn subscribe_one(settings: &Settings, n: usize, connection: &mut Connection) -> Result<()> {
     let (version, qos) = (connection.version(), qos_of(settings.qos)?);
     let share = |n: usize| settings.filters * n / settings.connections;
     let (mut next, end) = (share(n), share(n + 1));

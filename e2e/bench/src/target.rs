@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
-use mqtt_client::{Accepted, Options, ProtocolVersion};
+use mqtt_client::{Accepted, Options, PacketId, ProtocolVersion, QoS, ReasonCode, request};
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 use rustls::{ClientConfig, RootCertStore};
@@ -264,6 +264,27 @@ impl Target {
             }
         })
     }
+}
+
+/// Subscribes to one filter, waits for SUBACK, and returns the code that grants it.
+///
+/// # Errors
+/// The connection fails, or the broker rejects the subscription.
+pub(crate) async fn subscribe(
+    connection: &mut Connection,
+    filter: &str,
+    qos: QoS,
+) -> Result<ReasonCode> {
+    request::subscribe(connection.version(), PacketId::MIN, &[filter], qos, connection.output())?;
+    let codes = connection.receive().await.and_then(|frame| frame.suback());
+    let codes = codes.with_context(|| format!("cannot subscribe to {filter}"))?;
+    let reason = codes.iter().next().context("an empty SUBACK")?;
+    let code = reason.as_u8();
+    ensure!(
+        !reason.is_error(),
+        "the broker rejected the subscription to {filter} with code {code:#04x}"
+    );
+    Ok(reason)
 }
 
 /// Numbers the connections of all rounds and brokers, so that each round has its own source addresses.

@@ -8,7 +8,7 @@ use std::path::Path;
 use anyhow::Result;
 use serde_json::{Value, json};
 
-use crate::fleet::harness::{Devices, Harness};
+use crate::fleet::harness::Harness;
 use crate::fleet::queues::PAYLOAD_BYTES;
 
 /// Worker counts: the default, and the count for measuring the cost per worker.
@@ -41,12 +41,7 @@ fn each_device(binaries: &Path, count: u32, kind: &str) -> Result<[f64; 3]> {
     let bytes = Harness::with(binaries, WORKERS[0], |rig| {
         let roles = rig.roles()?;
         let add = |prefix: &str| {
-            rig.connect(&[Devices {
-                at: roles[1],
-                prefix: prefix.into(),
-                count: count / 2,
-                kind,
-            }])?;
+            rig.connect_at(roles[1], prefix, count / 2, kind)?;
             rig.settle()
         };
         let (half, all) = (add("device0")?, add("device1")?);
@@ -62,12 +57,7 @@ fn each_device(binaries: &Path, count: u32, kind: &str) -> Result<[f64; 3]> {
 pub(super) fn worker(binaries: &Path, count: u32) -> Result<u64> {
     let [few, many] = WORKERS.map(|workers| {
         Harness::with(binaries, workers, |rig| {
-            rig.connect(&[Devices {
-                at: 1,
-                prefix: "device".into(),
-                count,
-                kind: "durable=true",
-            }])?;
+            rig.connect_at(1, "device", count, "durable=true")?;
             Ok(rig.settle()?[1])
         })
     });

@@ -69,21 +69,16 @@ impl Traffic<'_> {
         let publishers = self.brokers.targets(true, Version::V5)?;
         let mut subscribers = publishers.clone();
         subscribers.rotate_left(1);
+        let (target, pids) = (publishers[0].clone(), self.brokers.pids());
         Ok(Settings {
-            target: publishers[0].clone(),
             spread: Some(Spread { publishers, subscribers }),
-            pids: self.brokers.pids(),
-            topology: Topology::Pairs,
             plan: Plan::new(Topology::Pairs, self.pairs, self.pairs)?,
             qos,
             is_durable,
             payload_bytes: PAYLOAD_BYTES,
             window: Some(1),
-            warm_up: self.length / 5,
-            length: self.length,
-            rate: None,
             threads: 1,
-            topic: "bench".to_owned(),
+            ..Settings::pairs(target, pids, self.length / 5, self.length)
         })
     }
 }

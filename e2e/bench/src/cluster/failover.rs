@@ -3,8 +3,8 @@
 
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, bail};
-use mqtt_client::{Options, PacketId, QoS, ReasonCode, Session, request};
+use anyhow::{Context, Result, bail, ensure};
+use mqtt_client::{Options, PacketId, QoS, ReasonCode, Session};
 
 use super::LEADS_WITHIN;
 use super::row::Failover;
@@ -12,7 +12,7 @@ use crate::brokers::Brokers;
 use crate::load::receive_puback;
 use crate::payload_header::Stamp;
 use crate::process::runtime;
-use crate::target::{Connection, Target, Version};
+use crate::target::{Connection, Target, Version, subscribe};
 use crate::template::PublishTemplate;
 
 /// The topic that the durable session subscribes to.
@@ -34,7 +34,7 @@ pub(super) fn measure(brokers: &mut Brokers, kills: u32, is_tls: bool) -> Result
     let runtime = runtime()?;
     let count = brokers.nodes.len();
     let targets = brokers.targets(is_tls, Version::V5)?;
-    runtime.block_on(subscribe(&targets[0]))?;
+    runtime.block_on(create_session(&targets[0]))?;
     let mut millis = Vec::new();
     for kill in 0..kills {
         let leader = brokers.leader(LEADS_WITHIN).context("no Raft leader")?;
@@ -57,15 +57,11 @@ pub(super) fn measure(brokers: &mut Brokers, kills: u32, is_tls: bool) -> Result
 }
 
 /// Creates an offline durable session that subscribes to the topic.
-async fn subscribe(target: &Target) -> Result<()> {
+async fn create_session(target: &Target) -> Result<()> {
     let options = Options::new("bench-failover").session(Session::Kept { seconds: 3600 });
     let (mut connection, _) = target.connect(0, options).await?;
-    let version = connection.version();
-    request::subscribe(version, PacketId::MIN, &[TOPIC], QoS::AtLeastOnce, connection.output())?;
-    let codes = connection.receive().await?.suback()?;
-    if codes.iter().ne([ReasonCode::GrantedQoS1]) {
-        bail!("unexpected SUBACK codes {codes:?}");
-    }
+    let code = subscribe(&mut connection, TOPIC, QoS::AtLeastOnce).await?;
+    ensure!(code == ReasonCode::GrantedQoS1, "unexpected SUBACK code {code:?}");
     Ok(())
 }
 

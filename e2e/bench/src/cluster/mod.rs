@@ -197,20 +197,14 @@ impl Bench<'_> {
             }
         };
         Ok(load::Settings {
-            target: target(0)?,
             spread: Some(Spread { publishers, subscribers }),
-            pids: brokers.pids(),
-            topology: Topology::Pairs,
             plan: Plan::new(Topology::Pairs, case.pairs, case.pairs)?,
             qos: case.qos,
             is_durable: case.is_durable,
             payload_bytes: case.payload_bytes,
             window: Some(case.window),
-            warm_up: Duration::from_secs(1),
-            length: self.length,
             rate: case.rate,
-            threads: 2,
-            topic: "bench".to_owned(),
+            ..load::Settings::pairs(target(0)?, brokers.pids(), Duration::from_secs(1), self.length)
         })
     }
 }

@@ -85,21 +85,14 @@ fn cost(report: &load::Report) -> f64 {
 }
 
 fn settings(row: &LoadRow, broker: &Broker, effort: &Effort) -> Result<load::Settings> {
+    let target = if row.is_tls { &broker.tls } else { &broker.plain };
     Ok(load::Settings {
-        target: if row.is_tls { broker.tls.clone() } else { broker.plain.clone() },
-        spread: None,
-        pids: vec![broker.pid],
         topology: row.topology,
         plan: row.plan()?,
         qos: row.qos,
         is_durable: row.is_durable,
         payload_bytes: row.payload_bytes,
-        window: None,
-        warm_up: effort.warm_up,
-        length: effort.length,
-        rate: None,
-        threads: 2,
-        topic: "bench".to_owned(),
+        ..load::Settings::pairs(target.clone(), vec![broker.pid], effort.warm_up, effort.length)
     })
 }
 

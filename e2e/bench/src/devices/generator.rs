@@ -6,14 +6,14 @@ use std::rc::Rc;
 use std::task::{Context, Poll, Waker, ready};
 use std::time::Duration;
 
-use anyhow::{Result, bail, ensure};
+use anyhow::{Result, bail};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use mqtt_client::{Ack, Frame, Message, Options, Packet, PacketId, QoS, Session, request};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::row::{Row, Shape};
-use crate::target::{Connection, Target, next_connection};
+use crate::target::{Connection, Target, next_connection, subscribe};
 
 const PAYLOAD_BYTES: usize = 256;
 /// Connections that are opened at once.
@@ -85,12 +85,9 @@ impl<'a> Generator<'a> {
             let (mut link, _) =
                 targets[n % targets.len()].connect(next_connection(), options).await?;
             if let Some(filter) = filter {
-                let (version, qos) = (link.version(), QoS::AtLeastOnce);
-                request::subscribe(version, PacketId::MIN, &[&filter], qos, link.output())?;
-                let is_refused = link.receive().await?.suback()?.iter().any(|it| it.is_error());
-                ensure!(!is_refused, "{id} may not subscribe to {filter}");
+                subscribe(&mut link, &filter, QoS::AtLeastOnce).await?;
             }
-            Ok((Rc::new(RefCell::new(link)), began.elapsed()))
+            anyhow::Ok((Rc::new(RefCell::new(link)), began.elapsed()))
         };
         let opened = stream::iter(0..count).map(open).buffered(CONNECTING_MAX);
         let (links, times): (Vec<_>, _) = opened.try_collect().await?;

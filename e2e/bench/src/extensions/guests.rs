@@ -7,12 +7,11 @@ use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 use broker_config::ExtensionLimits;
-use mqtt_client::ProtocolVersion::V5;
-use mqtt_client::{Ack, Message, PacketId, QoS, ReasonCode, Session, request};
+use mqtt_client::{ReasonCode, Session};
 use test_kit::guest::{Module, hook};
 
 use crate::brokers::until;
-use crate::instructions::workload::{Connection, connect};
+use crate::instructions::workload::{acknowledged, connect};
 
 pub(crate) const BY_WORDS: &str = "a hook that reads 64 bytes, eight at a time";
 pub(crate) const BY_BYTES: &str = "a hook that reads them byte by byte";
@@ -99,15 +98,4 @@ pub(crate) fn until_called(address: SocketAddr, topic: &str) -> Result<()> {
         ensure!(reason == ReasonCode::NotAuthorized, "unexpected reason {reason:?}");
         Ok(())
     })
-}
-
-/// Publishes at QoS 1, and returns the response.
-pub(super) fn acknowledged(
-    client: &mut Connection,
-    topic: &str,
-    payload: &[u8],
-) -> Result<ReasonCode> {
-    let message = Message::new(topic, payload, QoS::AtLeastOnce);
-    request::publish(V5, PacketId::MIN, message, client.output())?;
-    Ok(Ack::from_packet(&client.receive()?.packet()?).context("expected a PUBACK")?.reason)
 }

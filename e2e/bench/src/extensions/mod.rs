@@ -185,7 +185,7 @@ fn beside_a_greedy_guest(program: &Path, length: Duration) -> Result<()> {
 fn publish_until(address: SocketAddr, is_over: &AtomicBool) -> Result<u32> {
     let (mut publisher, mut calls) = (workload::connect(address, "greedy", Session::Clean)?, 0);
     while !is_over.load(Relaxed) {
-        let reason = guests::acknowledged(&mut publisher, GREEDY_TOPIC, PAYLOAD.as_bytes())?;
+        let reason = workload::acknowledged(&mut publisher, GREEDY_TOPIC, PAYLOAD.as_bytes())?;
         ensure!(!reason.is_error(), "the CPU-heavy module failed: {reason:?}");
         calls += 1;
     }

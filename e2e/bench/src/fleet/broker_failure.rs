@@ -5,14 +5,14 @@ use std::collections::HashSet;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
-use mqtt_client::{Options, Packet, PacketId, QoS, request};
+use mqtt_client::{Options, Packet, QoS};
 
 use super::FleetArgs;
 use super::harness::{Devices, Harness, STEP_WITHIN};
 use super::metrics::{growth, turn_row};
 use super::table::{Table, note};
 use crate::process::runtime;
-use crate::target::Version;
+use crate::target::{Version, subscribe};
 
 /// The target time until the last will arrives.
 const WILLS_WITHIN: Duration = Duration::from_secs(10);
@@ -113,14 +113,8 @@ fn clients(at: usize, count: u32, durable_percent: u32) -> [Devices<'static>; 2]
 async fn kill(rig: &mut Harness, victim: usize, expected: u32) -> Result<(u32, Duration)> {
     let target = rig.brokers.target((victim + 1) % 3, false, Version::V5)?;
     let (mut watcher, _) = target.connect(0, Options::new("watcher").keep_alive(0)).await?;
-    request::subscribe(
-        watcher.version(),
-        PacketId::MIN,
-        &["fleet/+/status"],
-        QoS::AtMostOnce,
-        watcher.output(),
-    )?;
-    tokio::time::timeout(SILENCE_MAX, watcher.receive()).await.context("no SUBACK")??.suback()?;
+    let subscribed = subscribe(&mut watcher, "fleet/+/status", QoS::AtMostOnce);
+    tokio::time::timeout(SILENCE_MAX, subscribed).await.context("no SUBACK")??;
     let (killed, own) = (Instant::now(), format!("fleet/at{victim}-"));
     rig.brokers.nodes[victim].kill();
     let (mut heard, mut last) = (HashSet::new(), Duration::ZERO);

@@ -5,7 +5,7 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 
 use super::FleetArgs;
-use super::harness::{Devices, Harness};
+use super::harness::Harness;
 use super::table::{Table, note};
 use crate::compare::same_config;
 use crate::target::{Tls, Version};
@@ -20,7 +20,7 @@ pub(super) fn filters(args: &FleetArgs, table: &mut Table) -> Result<()> {
     for workers in [1, 16] {
         let bytes = Harness::with(&args.dir()?, workers, |rig| {
             let ([_, at, other], before) = (rig.roles()?, rig.settle()?);
-            rig.connect(&[Devices { at, prefix: "device".into(), count, kind: "filters=1" }])?;
+            rig.connect_at(at, "device", count, "filters=1")?;
             rig.reaches(&rig.brokers.nodes[other], "interest_filters{of=\"peers\"}", count.into())?;
             Ok(rig.settle()?[other] - before[other])
         })?;

@@ -96,6 +96,11 @@ impl Harness {
         })
     }
 
+    /// Connects one group of [`Devices`].
+    pub(crate) fn connect_at(&self, at: usize, prefix: &str, count: u32, kind: &str) -> Result<()> {
+        self.connect(&[Devices { at, prefix: prefix.to_owned(), count, kind }])
+    }
+
     /// Waits for a step. Fails immediately on an error or an unexpected broker exit.
     fn wait(&self, what: &str, mut is_done: impl FnMut() -> Result<bool>) -> Result<()> {
         let started = Instant::now();

@@ -6,7 +6,7 @@ use std::path::Path;
 
 use anyhow::{Context, Result};
 
-use super::harness::{Devices, Harness, QUEUED, most_grown};
+use super::harness::{Harness, QUEUED, most_grown};
 use super::metrics::turn_row;
 use super::table::{Table, note};
 use super::{FleetArgs, Part};
@@ -27,12 +27,7 @@ pub(crate) struct Reading {
 impl Harness {
     /// Creates offline sessions.
     pub(crate) fn open_queues(&self, count: u32) -> Result<()> {
-        self.connect(&[Devices {
-            at: 0,
-            prefix: "away".into(),
-            count,
-            kind: "durable=true,stay=false",
-        }])
+        self.connect_at(0, "away", count, "durable=true,stay=false")
     }
 
     /// Queues the numbered messages for each session, interleaved as in a real outage.

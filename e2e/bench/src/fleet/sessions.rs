@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Result, anyhow, ensure};
 use broker_admin_api::{ClientOrder, ClientQuery, path};
 
-use super::harness::{Devices, Harness, QUEUED, STEP_WITHIN, most_grown, spread};
+use super::harness::{Harness, QUEUED, STEP_WITHIN, most_grown, spread};
 use super::metrics::turn_row;
 use super::table::{Table, note};
 use super::{FleetArgs, Part};
@@ -35,7 +35,7 @@ pub(super) fn measure(args: &FleetArgs, table: &mut Table) -> Result<()> {
     args.with_rig(|rig| {
         create(rig, args.sessions, table)?;
         let [_, at, _] = rig.roles()?;
-        rig.connect(&[Devices { at, prefix: "probe".into(), count: 1, kind: "durable=true" }])?;
+        rig.connect_at(at, "probe", 1, "durable=true")?;
         for (part, when, work) in works.into_iter().filter(|(part, ..)| args.wants(*part)) {
             rig.settle()?;
             let (before, started) = (rig.scrape()?, Instant::now());

@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result};
 use broker_admin_api::BrokerStatus;
 use broker_config::RawProvider;
 use clap::{ValueEnum, value_parser};
@@ -18,7 +18,7 @@ use mqtt_client::{Message, Options, Packet, PacketId, QoS, request};
 
 use crate::brokers::{Brokers, with_tables};
 use crate::process::{binaries, usage};
-use crate::target::{Connection, Target};
+use crate::target::{Connection, Target, subscribe};
 
 /// The response timeout.
 const ANSWERS_WITHIN: Duration = Duration::from_secs(120);
@@ -124,16 +124,7 @@ struct Requester(Connection);
 impl Requester {
     async fn connect(target: &Target, answers: &str) -> Result<Self> {
         let (mut connection, _) = target.connect(0, Options::new("requester")).await?;
-        let version = connection.version();
-        request::subscribe(
-            version,
-            PacketId::MIN,
-            &[answers],
-            QoS::AtMostOnce,
-            connection.output(),
-        )?;
-        let code = connection.receive().await?.suback()?.iter().next();
-        ensure!(code.is_some_and(|code| !code.is_error()), "the broker refused {answers}");
+        subscribe(&mut connection, answers, QoS::AtMostOnce).await?;
         Ok(Self(connection))
     }
 

@@ -7,14 +7,13 @@ use broker_config::SOURCES_MAX;
 
 use super::{IdentityArgs, providers};
 use crate::brokers::Brokers;
-use crate::load::{self, Plan, Topology};
+use crate::load::{self, PAIRS};
 use crate::output::print_head;
 use crate::tally::median;
 use crate::target::{Login, Target, Version};
 
 /// Rounds, alternating between rows; the median is reported.
 const ROUNDS: usize = 3;
-const PAIRS: usize = 10;
 
 pub(super) fn run(args: &IdentityArgs) -> Result<()> {
     let served = providers::http(1);
@@ -43,20 +42,7 @@ pub(super) fn run(args: &IdentityArgs) -> Result<()> {
 
 fn settings(args: &IdentityArgs, cluster: &Brokers, login: &Login) -> Result<load::Settings> {
     let target = cluster.target(0, false, Version::V311)?;
-    Ok(load::Settings {
-        target: Target { login: Some(login.clone()), ..target },
-        spread: None,
-        pids: cluster.pids(),
-        topology: Topology::Pairs,
-        plan: Plan::new(Topology::Pairs, PAIRS, PAIRS)?,
-        qos: 0,
-        is_durable: false,
-        payload_bytes: 64,
-        window: None,
-        warm_up: Duration::from_millis(300),
-        length: Duration::from_secs(args.seconds),
-        rate: None,
-        threads: 2,
-        topic: "bench".to_owned(),
-    })
+    let target = Target { login: Some(login.clone()), ..target };
+    let (warm_up, length) = (Duration::from_millis(300), Duration::from_secs(args.seconds));
+    Ok(load::Settings::pairs(target, cluster.pids(), warm_up, length))
 }

@@ -129,9 +129,17 @@ pub(super) fn ensure_wanted(address: SocketAddr, topic: &str) -> Result<()> {
 }
 
 fn probe(address: SocketAddr, topic: &str) -> Result<ReasonCode> {
-    let mut client = connect(address, "probe", Session::Clean)?;
-    let invalid = Message::new(topic, b"\xff", QoS::AtLeastOnce);
-    request::publish(V5, PacketId::MIN, invalid, client.output())?;
+    acknowledged(&mut connect(address, "probe", Session::Clean)?, topic, b"\xff")
+}
+
+/// Publishes at QoS 1, and returns the response.
+pub(crate) fn acknowledged(
+    client: &mut Connection,
+    topic: &str,
+    payload: &[u8],
+) -> Result<ReasonCode> {
+    let message = Message::new(topic, payload, QoS::AtLeastOnce);
+    request::publish(V5, PacketId::MIN, message, client.output())?;
     Ok(client.receive()?.ack()?.reason)
 }
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 
 use super::{FILTER, IntegrationsArgs, WITHIN, publish, timed};
-use crate::load::{self, Plan, Topology};
+use crate::load::{self, PAIRS};
 use crate::output::print_head;
 use crate::process::usage;
 use crate::queued::broker::Broker;
@@ -14,7 +14,6 @@ use crate::queued::client::Client;
 use crate::target::{Target, Version};
 
 const RULES: [u32; 3] = [0, 1, 100];
-const PAIRS: usize = 10;
 
 pub(super) fn run(args: &IntegrationsArgs) -> Result<()> {
     let medians = args.in_turn(&RULES, |&rules| measure(args, rules))?;
@@ -68,22 +67,10 @@ fn measure(args: &IntegrationsArgs, rules: u32) -> Result<[f64; 5]> {
 
 /// The topics start like the rules' filter, so a look-up can't end at the first level.
 fn not_matching(broker: &Broker) -> Result<f64> {
-    let report = load::run(&load::Settings {
-        target: Target::anonymous(broker.address, Version::V311),
-        spread: None,
-        pids: vec![broker.id()],
-        topology: Topology::Pairs,
-        plan: Plan::new(Topology::Pairs, PAIRS, PAIRS)?,
-        qos: 0,
-        is_durable: false,
-        payload_bytes: 64,
-        window: None,
-        warm_up: Duration::from_millis(300),
-        length: Duration::from_secs(2),
-        rate: None,
-        threads: 2,
-        topic: "devices".to_owned(),
-    })?;
+    let target = Target::anonymous(broker.address, Version::V311);
+    let (warm_up, length) = (Duration::from_millis(300), Duration::from_secs(2));
+    let pairs = load::Settings::pairs(target, vec![broker.id()], warm_up, length);
+    let report = load::run(&load::Settings { topic: "devices".to_owned(), ..pairs })?;
     ensure!(report.lost == 0, "{} messages were lost", report.lost);
     Ok(report.broker.context("cannot read the broker's CPU time")?.cpu_micros_per_message)
 }

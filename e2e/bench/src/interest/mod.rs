@@ -162,23 +162,14 @@ impl Bench {
     /// `last` is the last peer's process, if it may be killed.
     async fn run(&self, last: Option<&mut Node>) -> Result<Report> {
         let settings = &self.settings;
-        let mut connections: Vec<Connection> = futures::stream::iter(0..settings.connections)
-            .map(|n| subscribe::open(settings, n))
-            .buffered(SUBSCRIBING)
-            .try_collect()
-            .await?;
+        let mut connections = subscribe::open_all(settings).await?;
         let mut publishers = Vec::new();
         for n in 0..self.peers.len() {
             publishers.push(self.publisher(n).await?);
         }
         let before = self.cpu().await?;
         let began = Instant::now();
-        let subscribing = connections.iter_mut().enumerate();
-        futures::stream::iter(subscribing)
-            .map(|(n, connection)| subscribe::subscribe_one(settings, n, connection))
-            .buffer_unordered(SUBSCRIBING)
-            .try_collect::<()>()
-            .await?;
+        subscribe::subscribe_all(settings, &mut connections).await?;
         let known_seconds = began.elapsed().as_secs_f64();
         let after = self.cpu().await?;
         let arrived = self.reach(&mut publishers, &mut connections).await?;

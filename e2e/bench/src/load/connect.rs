@@ -1,11 +1,11 @@
 //! Opens and subscribes the connections of one group of publishers and subscribers.
 
-use anyhow::{Context, Result, ensure};
-use mqtt_client::{Options, PacketId, Session, request};
+use anyhow::{Result, ensure};
+use mqtt_client::{Options, Session};
 
 use super::Settings;
 use super::topology::Plan;
-use crate::target::Connection;
+use crate::target::{Connection, subscribe};
 use crate::template::PublishTemplate;
 
 /// The place of a connection in the plan.
@@ -73,16 +73,7 @@ pub(super) async fn open(settings: &Settings, place: Slot) -> Result<Opened> {
     let topic = format!("{}/load/{group}", settings.topic);
     let template = settings.template(&topic)?;
     if publisher.is_none() {
-        let (version, qos) = (connection.version(), template.qos());
-        request::subscribe(version, PacketId::MIN, &[&topic], qos, connection.output())?;
-        let codes = connection.receive().await.and_then(|frame| frame.suback());
-        let codes = codes.with_context(|| format!("cannot subscribe to {topic}"))?;
-        let reason = codes.iter().next().context("an empty SUBACK")?;
-        let code = reason.as_u8();
-        ensure!(
-            !reason.is_error(),
-            "the broker rejected the subscription to {topic} with code {code:#04x}"
-        );
+        let code = subscribe(&mut connection, &topic, template.qos()).await?.as_u8();
         ensure!(code == settings.qos, "the broker granted {topic} only QoS {code}");
     }
     Ok(Opened { group, publisher, template, connection, receive_maximum: accepted.receive_maximum })

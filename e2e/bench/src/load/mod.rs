@@ -36,6 +36,8 @@ use shared::{Phase, Shared};
 
 /// Brokers accept at least 1,024 in-flight messages unless they advertise a lower limit.
 const WINDOW_MAX: i64 = 1000;
+/// The default number of pairs.
+pub(crate) const PAIRS: usize = 10;
 
 /// Generates traffic, and reports throughput, latency and, with --pid, the broker's resource usage.
 ///
@@ -100,7 +102,7 @@ impl LoadArgs {
         let (publishers, subscribers) = match self.topology {
             // The number of publishers determines the number of pairs.
             Topology::Pairs => {
-                let pairs = self.publishers.or(self.subscribers).unwrap_or(10);
+                let pairs = self.publishers.or(self.subscribers).unwrap_or(PAIRS);
                 (pairs, pairs)
             }
             Topology::FanIn => (20, 1),
@@ -181,6 +183,32 @@ pub struct Settings {
 }
 
 impl Settings {
+    /// The workload that the benchmarks vary: ten pairs that exchange 64 bytes at QoS 0 and full
+    /// speed, with clean sessions.
+    pub(crate) fn pairs(
+        target: Target,
+        pids: Vec<u32>,
+        warm_up: Duration,
+        length: Duration,
+    ) -> Self {
+        Self {
+            target,
+            spread: None,
+            pids,
+            topology: Topology::Pairs,
+            plan: Plan { groups: PAIRS, publishers: 1, subscribers: 1 },
+            qos: 0,
+            is_durable: false,
+            payload_bytes: 64,
+            window: None,
+            warm_up,
+            length,
+            rate: None,
+            threads: 2,
+            topic: "bench".to_owned(),
+        }
+    }
+
     /// The broker of a group's publishers, or of its subscribers.
     fn target_of(&self, group: usize, is_subscriber: bool) -> &Target {
         let Some(spread) = &self.spread else { return &self.target };

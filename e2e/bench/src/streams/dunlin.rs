@@ -7,8 +7,7 @@ use anyhow::{Context, Result, bail, ensure};
 use broker_integration_spec::StreamRecord;
 use broker_policy::Record;
 use jiff::Timestamp;
-use mqtt_client::ProtocolVersion::V5;
-use mqtt_client::{Error, Options, Packet, PacketId, QoS, request};
+use mqtt_client::{Error, Options, Packet, QoS};
 use serde_json::{from_value, json};
 use test_kit::DEADLINE;
 use test_kit::stream_checker::StreamPosition;
@@ -18,7 +17,7 @@ use super::{NAME, PAYLOAD_BYTES, Store};
 use crate::brokers::{Brokers, until};
 use crate::process::runtime;
 use crate::queued::client::Client;
-use crate::target::{Connection, Target, Version};
+use crate::target::{Connection, Target, Version, subscribe};
 
 /// The topic in the stream.
 pub(super) const TOPIC: &str = "plant/line-1/temperature";
@@ -49,9 +48,7 @@ impl Dunlin {
     pub(super) async fn reader(&self, number: u16, start: &str) -> Result<Connection> {
         let (id, filter) = (format!("reader-{number}"), format!("$stream/{NAME}/@{start}/#"));
         let (mut reader, _) = self.target.connect(0, Options::new(&id)).await?;
-        request::subscribe(V5, PacketId::MIN, &[&filter], QoS::AtMostOnce, reader.output())?;
-        let codes = timeout(DEADLINE, reader.receive()).await??.suback()?;
-        ensure!(codes.iter().all(|code| !code.is_error()), "{filter} is refused: {codes:?}");
+        timeout(DEADLINE, subscribe(&mut reader, &filter, QoS::AtMostOnce)).await??;
         Ok(reader)
     }
 }
