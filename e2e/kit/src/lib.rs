@@ -24,6 +24,6 @@ pub use prerequisites::{
     has, has_library, has_rust_for_wasm, is_all_required, kubeconfig, left_out, previous, program,
     tool,
 };
-pub use process::{Process, broker_command, signal};
+pub use process::{Process, broker_command, outcome, printed, signal};
 pub use release_fixtures::{store, unpack};
 pub use wait::{DEADLINE, Probed, Wait, eventually, soon, within};

@@ -120,11 +120,7 @@ impl Openssl {
     fn try_run(&self, lines: &str) -> Result<String, String> {
         let mut shell = Command::new("sh");
         shell.args(["-ec", &format!("{}{lines}", self.words)]).current_dir(&self.dir);
-        let output = shell.output().map_err(|error| error.to_string())?;
-        match output.status.success() {
-            true => Ok(String::from_utf8_lossy(&output.stdout).into_owned()),
-            false => Err(String::from_utf8_lossy(&output.stderr).into_owned()),
-        }
+        crate::outcome(&mut shell)
     }
 
     /// The directory.

@@ -1,5 +1,5 @@
 //! Real databases, LDAP servers and identity providers on loopback, for tests and benchmarks. Also
-//! broker cluster certificates and summaries of Kubernetes objects.
+//! broker cluster certificates and Kubernetes objects.
 //!
 //! Every function blocks, and panics if its server fails.
 
@@ -25,7 +25,7 @@ pub use databases::{MariaDb, Postgres};
 pub use http_servers::HttpServer;
 pub use kafka::{Kafka, KafkaAdmin};
 pub use minio::Minio;
-pub use objects::summary;
+pub use objects::{condition, manifest, secret_value, summary, watched_secret};
 pub use oidc::Oidc;
 pub use pki::{CLUSTER_ID, Pki, tls_paths};
 pub use proxy::Proxy;

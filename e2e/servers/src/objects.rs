@@ -1,6 +1,29 @@
-//! Summaries of Kubernetes objects for timeout messages.
+//! Builds and reads Kubernetes objects as JSON, and summarises them for timeout messages.
 
-use serde_json::Value;
+use base64::prelude::{BASE64_STANDARD, Engine as _};
+use serde_json::{Value, json};
+
+/// An object of one of the operator's kinds.
+pub fn manifest(kind: &str, name: &str, spec: Value) -> Value {
+    json!({"apiVersion": "mqtt.dunlin.io/v1alpha1", "kind": kind, "metadata": {"name": name},
+        "spec": spec})
+}
+
+/// A Secret with this `stringData`, and with the label that makes the operator watch it.
+pub fn watched_secret(name: &str, entries: Value) -> Value {
+    json!({"apiVersion": "v1", "kind": "Secret", "stringData": entries,
+        "metadata": {"name": name, "labels": {"mqtt.dunlin.io/watch": "true"}}})
+}
+
+/// An object's condition of this type, or `null`.
+pub fn condition<'a>(object: &'a Value, type_: &str) -> &'a Value {
+    each(&object["status"]["conditions"]).find(|it| it["type"] == type_).unwrap_or(&Value::Null)
+}
+
+/// The decoded value of a key of a Secret, if it has the key.
+pub fn secret_value(secret: &Value, key: &str) -> Option<Vec<u8>> {
+    secret["data"][key].as_str().map(|text| BASE64_STANDARD.decode(text).expect("Base64"))
+}
 
 /// A line that identifies the object, and one for each of its conditions.
 ///
@@ -18,7 +41,9 @@ pub fn summary(object: &Value) -> String {
     head.extend(metadata["generation"].as_i64().map(|number| format!("generation {number}")));
     head.extend(metadata["deletionTimestamp"].as_str().map(|_| "terminating".to_owned()));
     let mut lines = vec![head.join(", ")];
-    lines.extend(each(&status["conditions"]).map(|one| condition(one, &metadata["generation"])));
+    lines.extend(
+        each(&status["conditions"]).map(|one| condition_line(one, &metadata["generation"])),
+    );
     if lines.len() == 1 {
         lines.push("no conditions".into());
         lines.extend(status["phase"].as_str().map(|phase| format!("phase: {phase}")));
@@ -32,7 +57,7 @@ pub fn summary(object: &Value) -> String {
     lines.join("\n  ")
 }
 
-fn condition(condition: &Value, generation: &Value) -> String {
+fn condition_line(condition: &Value, generation: &Value) -> String {
     let mut parts = vec![format!("{}={}", text(&condition["type"]), text(&condition["status"]))];
     parts.extend(condition["reason"].as_str().map(|reason| format!(" {reason}")));
     let stale = condition.get("observedGeneration").filter(|observed| *observed != generation);
@@ -51,8 +76,6 @@ fn text(value: &Value) -> &str {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
-
     use super::*;
 
     #[test]

@@ -17,6 +17,7 @@ enum Mode {
 struct State {
     mode: Mode,
     sockets: Vec<Weak<TcpStream>>,
+    connections: usize,
 }
 
 struct Link {
@@ -39,7 +40,7 @@ impl Proxy {
     /// The same with a bound listener.
     pub fn start_on(listener: TcpListener, target: &str) -> Self {
         let address = listener.local_addr().expect("a bound socket");
-        let state = Mutex::new(State { mode: Mode::Open, sockets: Vec::new() });
+        let state = Mutex::new(State { mode: Mode::Open, sockets: Vec::new(), connections: 0 });
         let link = Arc::new(Link { state, changed: Condvar::new() });
         let (shared, target) = (link.clone(), target.to_owned());
         thread::spawn(move || {
@@ -60,6 +61,11 @@ impl Proxy {
     /// `127.0.0.1:port`.
     pub fn address(&self) -> String {
         self.address.to_string()
+    }
+
+    /// The number of connections that it has accepted.
+    pub fn connections(&self) -> usize {
+        self.link.state().connections
     }
 
     /// Closes all current and new connections. Stalled data is lost.
@@ -109,6 +115,7 @@ impl Link {
 
     fn join(self: &Arc<Self>, client: TcpStream, target: &str) -> io::Result<()> {
         let mut state = self.state();
+        state.connections += 1;
         if matches!(state.mode, Mode::Cut | Mode::Ended) {
             return Ok(());
         }
