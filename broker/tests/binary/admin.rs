@@ -285,9 +285,7 @@ fn the_cluster_view_shows_voters_and_lagging_members() {
 fn durable_session_shards_and_their_queues_are_reported() {
     let brokers = Broker::cluster(3);
     let broker = &brokers[0];
-    let mut away = crate::support::client::Client::plain(broker.process.listener("plain"));
-    away.send(&crate::support::client::connect("away", Some("pump"), b"secret", false));
-    away.expect(crate::support::client::CONNACK);
+    let (mut away, _) = broker.durable("away");
     away.subscribe("news", 1);
     drop(away);
     let mut publisher = broker.plain("publisher");

@@ -60,12 +60,8 @@ fn listeners_stay_closed_until_the_broker_belongs_to_a_cluster() {
 fn a_policy_change_is_enforced_on_live_sessions() {
     let broker = Broker::founded();
     let mut client = broker.plain("c");
-    let before = policy(&["pump"]);
-    let key = broker_policy::RecordKey::client("pump");
-    let change = before.change(Vec::new(), vec![key]).unwrap();
-    let (code, answer) =
-        broker.call("POST", path::POLICY_CHANGES, &serde_json::to_string(&change).unwrap());
-    assert_eq!(code, 200, "{answer}");
+    let pump = broker_policy::RecordKey::client("pump");
+    broker.edit_policy_once(&policy(&["pump"]), Vec::new(), vec![pump]);
     assert_eq!(client.expect(DISCONNECT).body[0], 0x98);
     assert_eq!(
         Client::plain(broker.process.listener("plain")).connect("c", Some("pump"), b"secret"),

@@ -1,6 +1,6 @@
 //! Stand-alone broker metrics over plain HTTP.
 
-use crate::support::client::{CONNACK, Client, DISCONNECT, connect, packet};
+use crate::support::client::{Client, DISCONNECT, connect, packet};
 use crate::support::eventually;
 use crate::support::metrics::{get, number};
 use crate::support::mosquitto::Mosquitto;
@@ -8,15 +8,11 @@ use crate::support::mosquitto::Mosquitto;
 /// A stand-alone broker with a native configuration and one listener, on `PORT`.
 fn started(tables: &str) -> Mosquitto {
     let mut broker = Mosquitto::new();
-    broker.write(
-        "broker.toml",
-        &format!(
-            "data_dir = 'data'\nworkers = 1\n{tables}\n[policy]\n[[listeners]]\nname = 'a'\n\
+    broker.start_with_toml(&format!(
+        "data_dir = 'data'\nworkers = 1\n{tables}\n[policy]\n[[listeners]]\nname = 'a'\n\
              protocol = 'mqtt'\naddress = '127.0.0.1'\nport = PORT\nanonymous = true\n\
              acknowledge_plaintext = true\n"
-        ),
-    );
-    broker.start(&["run", "--config", "broker.toml"]);
+    ));
     broker
 }
 
@@ -72,9 +68,7 @@ fn with_a_mosquitto_conf_the_environment_sets_the_metrics_address() {
 #[test]
 fn each_message_that_a_client_waits_for_is_synced_to_the_disk_before_it_is_acknowledged() {
     let broker = started("");
-    let mut subscriber = Client::plain(broker.address);
-    subscriber.send(&connect("subscriber", None, b"", false));
-    assert_eq!(subscriber.expect(CONNACK).body[1], 0);
+    let mut subscriber = Client::accepted(broker.address, &connect("subscriber", None, b"", false));
     subscriber.subscribe("t", 1);
     let mut publisher = broker.client("publisher", None, b"");
     let before = number(broker.metrics, "log_syncs_total");
@@ -95,9 +89,7 @@ fn each_message_that_a_client_waits_for_is_synced_to_the_disk_before_it_is_ackno
 #[test]
 fn sys_topics_count_offline_durable_sessions() {
     let broker = started("[sys]\ninterval_seconds = 1");
-    let mut away = Client::plain(broker.address);
-    away.send(&connect("away", None, b"", false));
-    assert_eq!(away.expect(CONNACK).body[1], 0);
+    let mut away = Client::accepted(broker.address, &connect("away", None, b"", false));
     away.subscribe("t", 1);
     drop(away);
     let mut publisher = broker.client("publisher", None, b"");

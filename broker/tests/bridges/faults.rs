@@ -1,8 +1,8 @@
 //! Faults under load. Numbered messages cross in both directions, and a checker counts them.
 
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex};
 
 use broker_admin_api::IntegrationState::Running;
 use broker_integration_spec::BridgeRecord;
@@ -44,12 +44,8 @@ impl Flow {
 
     fn between(from: Login, to: Login, topic: &'static str, qos: u8) -> Self {
         let stops: [Arc<AtomicBool>; 2] = Default::default();
-        let role = |client_id, (place, username), stop| Role {
-            client_id,
-            username,
-            places: Arc::new(Mutex::new(vec![place])),
-            stop: Arc::clone(stop),
-        };
+        let role =
+            |client_id, (place, username), stop| Role::new(client_id, username, vec![place], stop);
         let subscriber = Subscriber::start(role("checker", to, &stops[1]), topic);
         let last = Arc::<AtomicU64>::default();
         let publisher =
@@ -156,18 +152,14 @@ fn messages_wait_on_disk_while_mosquitto_is_out_of_reach() {
 fn another_broker_of_the_cluster_takes_the_bridge_over() {
     let Some(far) = real_mosquitto("") else { return };
     let brokers = Broker::cluster(3);
-    eventually("the level is raised", || {
-        brokers.iter().all(|it| it.status().cluster_feature_level >= 5)
-    });
+    brokers.iter().for_each(|broker| broker.until_feature_level(5));
     let spec = json!({
         "name": "link", "notifications": "both", "notification_topic": "state",
         "remote": {"address": format!("mqtt://{}", far.address)},
         "topics": [{"filter": "out", "qos": 2}, {"filter": "in", "direction": "in"}],
     });
     let record = Record::of(&BridgeRecord(serde_json::from_value(spec).unwrap())).unwrap();
-    let before = policy(&["pump"]);
-    let after = before.apply(&before.change(vec![record], Vec::new()).unwrap()).unwrap();
-    brokers[0].change_policy(&before, &after);
+    brokers[0].upsert(&policy(&["pump"]), vec![record]);
     until_state(far.address, "state", "1");
     let runs = |broker: &Broker| {
         broker

@@ -1,16 +1,12 @@
 //! Brokers for both ends of a bridge, and a client that watches them.
 
-use std::collections::VecDeque;
-use std::net::{SocketAddr, TcpStream};
+use std::net::SocketAddr;
 
 use broker_core::codec::packet::{Publish, PublishProperties};
-use mqtt_client::{
-    Ack, BlockingConnection, Options, Packet, PacketId, ProtocolVersion::V5, QoS, request,
-};
+use mqtt_client::{Options, PacketId, ProtocolVersion::V5, QoS};
 use test_kit::Launcher;
 
-use crate::support::client::connect_tcp;
-use crate::support::eventually;
+use crate::support::peer::{Peer, shown};
 use crate::support::standalone::Standalone;
 
 /// Starts the real Mosquitto with these lines after its first listener, if it is installed.
@@ -49,13 +45,6 @@ pub(crate) fn until_state(broker: SocketAddr, topic: &str, state: &str) {
     while watcher.next().text != format!("{topic} {state}") {}
 }
 
-fn connect(broker: SocketAddr) -> BlockingConnection<TcpStream> {
-    eventually("the broker takes a client", || {
-        let mut connection = BlockingConnection::new(connect_tcp(broker).ok()?, V5);
-        connection.connect(&Options::new("")).ok().map(|_| connection)
-    })
-}
-
 pub(crate) fn message<'a>(topic: &'a str, payload: &'a str) -> Publish<'a> {
     Publish {
         dup: false,
@@ -74,16 +63,13 @@ pub(crate) fn retained<'a>(topic: &'a str, payload: &'a str) -> Publish<'a> {
 
 /// Publishes the messages in order, completing each exchange.
 pub(crate) fn publish(broker: SocketAddr, messages: &[Publish<'_>]) {
-    let mut connection = connect(broker);
+    let mut peer = Peer::until_accepted(broker, &Options::new(""));
     for message in messages {
-        message.encode(V5, connection.output()).unwrap();
-        while message.packet_id.is_some()
-            && let Some(reply) = connection.receive().unwrap().ack().unwrap().reply()
-        {
-            reply.encode(connection.output());
+        peer.write(|out| message.encode(V5, out).unwrap());
+        if message.packet_id.is_some() {
+            peer.acknowledgement();
         }
     }
-    connection.flush().unwrap();
 }
 
 pub(crate) struct Seen {
@@ -94,56 +80,26 @@ pub(crate) struct Seen {
     pub(crate) properties: String,
 }
 
-pub(crate) struct Watcher {
-    connection: BlockingConnection<TcpStream>,
-    before_suback: VecDeque<Seen>,
-}
+pub(crate) struct Watcher(Peer);
 
 impl Watcher {
     pub(crate) fn new(broker: SocketAddr, filter: &str) -> Self {
-        let mut connection = connect(broker);
-        request::subscribe(V5, PacketId::MIN, &[filter], QoS::ExactlyOnce, connection.output())
-            .unwrap();
-        let mut watcher = Self { connection, before_suback: VecDeque::new() };
-        watcher.before_suback = std::iter::from_fn(|| watcher.read()).collect();
-        watcher
+        let mut peer = Peer::until_accepted(broker, &Options::new(""));
+        let (code, reason) = peer.subscribe(filter);
+        assert!(code < 0x80, "{filter}: {reason}");
+        Self(peer)
     }
 
     pub(crate) fn next(&mut self) -> Seen {
-        self.before_suback.pop_front().or_else(|| self.read()).unwrap()
+        self.0.message_with(|it| {
+            let properties = format!("{:?}", it.properties);
+            Seen { text: shown(it), qos: it.qos, retain: it.retain, properties }
+        })
     }
 
     /// Skips retained copies, which a new subscription may receive as well as the live message.
     pub(crate) fn next_live(&mut self) -> Seen {
         std::iter::repeat_with(|| self.next()).find(|seen| !seen.retain).unwrap()
-    }
-
-    /// The next message, or `None` at SUBACK.
-    fn read(&mut self) -> Option<Seen> {
-        loop {
-            let packet = self.connection.receive().unwrap().packet().unwrap();
-            if let Packet::SubAck(ack) = packet {
-                assert!(ack.reason_codes.iter().all(|code| !code.is_error()));
-                return None;
-            }
-            let Packet::Publish(Publish {
-                topic, payload, qos, retain, packet_id, properties, ..
-            }) = packet
-            else {
-                Ack::from_packet(&packet)
-                    .unwrap()
-                    .reply()
-                    .unwrap()
-                    .encode(self.connection.output());
-                continue;
-            };
-            let text = format!("{topic} {}", String::from_utf8_lossy(payload));
-            let seen = Seen { text, qos, retain, properties: format!("{properties:?}") };
-            if let Some(ack) = Ack::for_publish(qos, packet_id) {
-                ack.encode(self.connection.output());
-            }
-            return Some(seen);
-        }
     }
 
     /// All messages before this one.

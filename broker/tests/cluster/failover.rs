@@ -1,16 +1,15 @@
 //! Session failover when one of three brokers is killed.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex};
 
 use broker_admin_api::BrokerState;
 
 use crate::support::broker::Broker;
-use crate::support::client::{CONNACK, Client, connect_with_will};
-use crate::support::durable::{
-    Places, Publisher, Role, Subscriber, check_load, until_flows, until_received,
-};
+use crate::support::client::{Client, connect_with_will};
+use crate::support::durable::{Publisher, Role, Subscriber, until_flows, until_received};
 use crate::support::eventually;
+use crate::support::load::Load;
 
 fn role(
     client_id: &'static str,
@@ -19,39 +18,27 @@ fn role(
     stop: &Arc<AtomicBool>,
 ) -> Role {
     let places = order.map(|number| brokers[number].process.listener("plain")).to_vec();
-    let username = Some("pump");
-    Role { client_id, username, places: Places::new(Mutex::new(places)), stop: Arc::clone(stop) }
+    Role::new(client_id, Some("pump"), places, stop)
 }
 
 #[test]
 fn any_node_resumes_any_session_after_the_death_of_any_one() {
     let mut brokers = Broker::cluster(3);
-    let (stop_subscriber, stop) = (Arc::<AtomicBool>::default(), Arc::<AtomicBool>::default());
-    let role_of_subscriber = role("subscriber", &brokers, [0, 1, 2], &stop_subscriber);
-    let roles = [role("one", &brokers, [1, 2, 0], &stop), role("two", &brokers, [2, 0, 1], &stop)];
-    let places = [&role_of_subscriber, &roles[0], &roles[1]].map(|role| Arc::clone(&role.places));
-    let subscriber = Subscriber::start(role_of_subscriber, "load/#");
-    let [one, two] = roles;
-    let publishers = [Publisher::start(one, "load/1", 1), Publisher::start(two, "load/2", 2)];
-    let counts = publishers.each_ref().map(|publisher| &*publisher.acknowledged);
+    let places = [[0, 1, 2], [1, 2, 0], [2, 0, 1]]
+        .map(|order| order.map(|number| brokers[number].process.listener("plain")).to_vec());
+    let load = Load::start(places);
     // Each broker has the subscriber's session, or a publisher's, at some time.
     for victim in &mut brokers {
-        until_flows(&counts);
+        load.flows();
         victim.process.kill();
-        until_flows(&counts);
+        load.flows();
         let before = victim.process.listener("plain");
         victim.restart();
-        let after = victim.process.listener("plain");
-        for places in &places {
-            let mut places = places.lock().unwrap();
-            places.iter_mut().filter(|place| **place == before).for_each(|place| *place = after);
-        }
+        load.broker_moved(before, victim.process.listener("plain"));
     }
-    until_flows(&counts);
-    stop.store(true, Ordering::Relaxed);
-    let last = publishers.map(Publisher::finish);
-    assert!(check_load(subscriber, &stop_subscriber, last) >= 1, "it has moved");
-    eprintln!("{last:?} messages acknowledged, none lost");
+    load.flows();
+    let (_, resumed) = load.finish();
+    assert!(resumed >= 1, "it has moved");
 }
 
 #[test]
@@ -60,9 +47,8 @@ fn a_delayed_will_is_published_once_after_its_broker_is_killed() {
     let (stop_watcher, stop) = (Arc::<AtomicBool>::default(), Arc::<AtomicBool>::default());
     let watcher = role("watcher", &brokers, [1, 2, 0], &stop_watcher);
     let watcher = Subscriber::start(watcher, "wills/#");
-    let mut mourned = Client::plain(brokers[0].process.listener("plain"));
-    mourned.send(&connect_with_will("mourned", "wills/mourned", &7_u64.to_be_bytes(), 1));
-    assert_eq!(mourned.expect(CONNACK).body[1], 0);
+    let connect = connect_with_will("mourned", "wills/mourned", &7_u64.to_be_bytes(), 1);
+    let _mourned = Client::accepted(brokers[0].process.listener("plain"), &connect);
     brokers[0].process.kill();
     until_received(&watcher.received, "wills/mourned", 7);
     // Neither the restarted process nor the new leader publishes it again.

@@ -6,9 +6,9 @@ use broker_config::{Durability, DurabilityRule, PartitionPolicy};
 use crate::support::broker::Broker;
 use crate::support::client::{
     CONNACK, Client, DISCONNECT, PUBACK, PUBLISH, Packet, connect, connect_with_will, packet,
-    publish_qos1,
 };
 use crate::support::eventually;
+use crate::support::mosquitto::publish;
 use crate::support::process::request;
 
 fn readiness(broker: &Broker) -> (u16, String) {
@@ -96,12 +96,6 @@ fn enter(broker: &Broker, client_id: &str, clean: bool) -> (u8, Client) {
     (connack.body[1], client)
 }
 
-/// PUBLISH of QoS 1 by a 5.0 client; the reason code of its PUBACK.
-fn publish(client: &mut Client, topic: &str, retain: bool) -> u8 {
-    client.send(&publish_qos1(topic, b"x", retain));
-    client.expect(PUBACK).body.get(2).copied().unwrap_or(0)
-}
-
 #[test]
 fn a_broker_configured_to_serve_without_a_quorum_accepts_only_clients_that_need_none() {
     let brokers = serving_alone();
@@ -141,9 +135,8 @@ fn a_will_triggered_without_a_quorum_is_published_when_quorum_returns() {
     let (_, mut watcher) = enter(&brokers[0], "watcher", false);
     watcher.subscribe("wills", 1);
     let (_, mut publisher) = enter(&brokers[0], "publisher", true);
-    let mut mourned = Client::plain(brokers[0].process.listener("plain"));
-    mourned.send(&connect_with_will("mourned", "wills", b"gone", 0));
-    assert_eq!(mourned.expect(CONNACK).body[1], 0);
+    let connect = connect_with_will("mourned", "wills", b"gone", 0);
+    let mourned = Client::accepted(brokers[0].process.listener("plain"), &connect);
     for other in &brokers[1..] {
         other.process.signal("STOP");
     }

@@ -2,17 +2,12 @@
 
 use broker_admin_api::{Role, path};
 
+use crate::support::admin::with_role;
 use crate::support::broker::Broker;
-use crate::support::client::{CONNACK, Client, DISCONNECT, SUBACK, connect, subscribe_to};
+use crate::support::client::{Client, DISCONNECT, SUBACK, subscribe_to};
 use crate::support::eventually;
 use crate::support::metrics::number_in;
 use crate::support::node::policy;
-
-fn leader(brokers: &[Broker]) -> usize {
-    eventually("one broker leads", || {
-        brokers.iter().position(|broker| broker.status().raft.role == Role::Leader)
-    })
-}
 
 #[test]
 fn after_the_suback_a_message_published_on_any_broker_arrives() {
@@ -30,17 +25,11 @@ fn after_the_suback_a_message_published_on_any_broker_arrives() {
 #[test]
 fn a_client_id_is_live_on_one_broker_and_its_session_follows() {
     let brokers = Broker::cluster(3);
-    let connect_to = |broker: &Broker| {
-        let mut client = Client::plain(broker.process.listener("plain"));
-        client.send(&connect("device", Some("pump"), b"secret", false));
-        let present = client.expect(CONNACK).body[0];
-        (client, present)
-    };
-    let (mut first, present) = connect_to(&brokers[0]);
-    assert_eq!(present, 0);
+    let (mut first, present) = brokers[0].durable("device");
+    assert!(!present);
     first.subscribe("orders", 0);
-    let (mut second, present) = connect_to(&brokers[1]);
-    assert_eq!(present, 1, "the session has moved");
+    let (mut second, present) = brokers[1].durable("device");
+    assert!(present, "the session has moved");
     assert_eq!(first.expect(DISCONNECT).body[0], 0x8E);
     assert_eq!(first.receive(), None);
     let mut publisher = brokers[2].plain("publisher");
@@ -56,14 +45,10 @@ fn a_client_id_is_live_on_one_broker_and_its_session_follows() {
 #[test]
 fn a_policy_change_at_any_broker_is_enforced_on_all() {
     let brokers = Broker::cluster(3);
-    let follower = (leader(&brokers) + 1) % 3;
+    let follower = (with_role(&brokers, Role::Leader) + 1) % 3;
     let mut clients: Vec<_> = brokers.iter().map(|broker| broker.plain("")).collect();
-    let before = policy(&["pump"]);
-    let key = broker_policy::RecordKey::client("pump");
-    let change = before.change(Vec::new(), vec![key]).unwrap();
-    let change = serde_json::to_string(&change).unwrap();
-    let (code, answer) = brokers[follower].call("POST", path::POLICY_CHANGES, &change);
-    assert_eq!(code, 200, "{answer}");
+    let pump = broker_policy::RecordKey::client("pump");
+    brokers[follower].edit_policy_once(&policy(&["pump"]), Vec::new(), vec![pump]);
     for client in &mut clients {
         assert_eq!(client.expect(DISCONNECT).body[0], 0x98);
     }
@@ -72,11 +57,11 @@ fn a_policy_change_at_any_broker_is_enforced_on_all() {
 #[test]
 fn the_others_keep_serving_when_the_leader_is_killed_and_it_rejoins() {
     let mut brokers = Broker::cluster(3);
-    let lost = leader(&brokers);
+    let lost = with_role(&brokers, Role::Leader);
     let mut subscriber = brokers[(lost + 1) % 3].plain("subscriber");
     brokers[lost].process.kill();
     let mut lost_broker = brokers.swap_remove(lost);
-    leader(&brokers);
+    with_role(&brokers, Role::Leader);
     // Existing clients stay connected, and new ones are accepted: their claims need a leader.
     subscriber.subscribe("news", 0);
     for (n, broker) in brokers.iter().enumerate() {
@@ -96,10 +81,10 @@ fn the_others_keep_serving_when_the_leader_is_killed_and_it_rejoins() {
 #[test]
 fn a_stopping_leader_transfers_leadership_first() {
     let mut brokers = Broker::cluster(3);
-    let old = leader(&brokers);
+    let old = with_role(&brokers, Role::Leader);
     assert_eq!(brokers[old].process.stop().code(), Some(0));
     brokers.swap_remove(old);
-    let status = brokers[leader(&brokers)].status();
+    let status = brokers[with_role(&brokers, Role::Leader)].status();
     assert!(status.raft.leader.is_some());
 }
 

@@ -6,7 +6,7 @@ use broker_config::Durability;
 use mqtt_client::{Message, Options, QoS, Session};
 
 use crate::support::broker::Broker;
-use crate::support::client::{CONNACK, Client, PUBACK, connect_with, delayed_will, publish_qos1};
+use crate::support::client::{Client, connect_with, delayed_will};
 use crate::support::eventually;
 
 const KEPT: &str = r#"kept_wills{unit="messages"}"#;
@@ -34,18 +34,12 @@ fn device_with_will(broker: &Broker, name: &str, payload: &[u8]) -> Client {
     let topic = format!("status/{name}");
     let will = Message { retain: true, ..Message::new(&topic, payload, QoS::AtLeastOnce) };
     let options = Options::new(name).login(Some("pump"), Some(b"secret")).session(Session::Clean);
-    let connect = connect_with(options.will(delayed_will(will, 0)));
-    eventually("the device is let in", || {
-        let mut client = Client::plain(broker.process.listener("plain"));
-        client.send(&connect);
-        client.receive().filter(|it| it.kind() == CONNACK && it.body[1] == 0).map(|_| client)
-    })
+    broker.until_connected(&connect_with(options.will(delayed_will(will, 0)))).0
 }
 
 fn announced(broker: &Broker, name: &str) -> Client {
     let mut client = device(broker, name);
-    client.send(&publish_qos1(&format!("status/{name}"), b"online", true));
-    client.expect(PUBACK);
+    client.publish_retained(&format!("status/{name}"), b"online");
     client
 }
 
@@ -96,8 +90,7 @@ fn a_will_comes_before_the_message_of_the_connection_that_takes_over() {
     let mut take_over = |broker: &Broker| {
         let number = connections.len();
         let mut client = device_with_will(broker, "a", format!("offline {number}").as_bytes());
-        client.send(&publish_qos1("status/a", format!("online {number}").as_bytes(), true));
-        client.expect(PUBACK);
+        client.publish_retained("status/a", format!("online {number}").as_bytes());
         connections.push(client);
         let first = watcher.live_message();
         let has_will = first == status("a", &format!("offline {}", number - 1));

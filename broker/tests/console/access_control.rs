@@ -33,8 +33,7 @@ impl Lone {
         let listener = "[[listeners]]\nname = \"plain\"\nprotocol = \"mqtt\"\n\
                         address = \"127.0.0.1\"\nport = PORT\nacknowledge_plaintext = true";
         let text = format!("data_dir = \"data\"\nworkers = 1\n{tables}\n{listener}\n");
-        self.broker.write("broker.toml", &text);
-        self.broker.start(&["run", "--config", "broker.toml"]);
+        self.broker.start_with_toml(&text);
         eventually("the broker is ready", || {
             self.call("GET", path::STATUS, &Value::Null).1["ready"] == true
         });

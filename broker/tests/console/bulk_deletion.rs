@@ -4,9 +4,7 @@ use broker_admin_api::{BulkDeleted, ClientList, path};
 use serde_json::{Value, json};
 
 use super::ask;
-use super::clients::resume;
 use crate::support::broker::Broker;
-use crate::support::client::{PUBACK, publish_qos1};
 use crate::support::eventually;
 
 fn delete(broker: &Broker, path: &str, mut query: Value, confirmed: Option<u64>) -> (u64, u64) {
@@ -21,8 +19,7 @@ fn retained_messages_are_counted_first_and_only_the_matches_are_deleted() {
     broker.until_feature_level(6);
     let mut client = broker.plain("pump");
     for topic in (0..150).map(|n| format!("old/{n}")).chain(["new/old".to_owned()]) {
-        client.send(&publish_qos1(&topic, b"1", true));
-        client.expect(PUBACK);
+        client.publish_retained(&topic, b"1");
     }
     let run = |confirmed| {
         delete(&broker, path::RETAINED_DELETE_MATCHING, json!({"filter": "old/#"}), confirmed)
@@ -41,9 +38,9 @@ fn offline_sessions_are_deleted_and_connected_ones_are_kept_whether_or_not_they_
     for durability in [broker_config::Durability::default(), broker_config::Durability::Memory] {
         let brokers = Broker::cluster_with(2, |raw| raw.durability = durability);
         brokers[0].until_feature_level(6);
-        let _connected = resume(&brokers[1], "test-online");
+        let _connected = brokers[1].resume("test-online");
         for client_id in ["test-1", "test-2", "other"] {
-            drop(resume(&brokers[1], client_id));
+            drop(brokers[1].resume(client_id));
         }
         let run = |confirmed| {
             delete(&brokers[0], path::CLIENTS_DELETE_OFFLINE, json!({"search": "TEST"}), confirmed)
@@ -54,6 +51,6 @@ fn offline_sessions_are_deleted_and_connected_ones_are_kept_whether_or_not_they_
             let list: ClientList = ask(&brokers[0], path::ALL_CLIENTS_LIST, &json!({}));
             list.clients.iter().map(|it| &it.client_id).eq(["other", "test-online"])
         });
-        assert!(!resume(&brokers[1], "test-1").1);
+        assert!(!brokers[1].resume("test-1").1);
     }
 }

@@ -7,7 +7,7 @@ use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
 use crate::support::broker::Broker;
-use crate::support::client::{CONNACK, Client, DISCONNECT, PUBLISH, connect, publish_qos1};
+use crate::support::client::{Client, DISCONNECT, PUBLISH, connect, publish_qos1};
 use crate::support::eventually;
 
 fn post<T: DeserializeOwned>(broker: &Broker, path: &str, body: &Value) -> Gathered<T> {
@@ -36,16 +36,6 @@ fn described(broker: &Broker, client_id: &str) -> ClientDetail {
     })
 }
 
-/// A client with a persistent session, and its Session Present flag.
-pub(crate) fn resume(broker: &Broker, client_id: &str) -> (Client, bool) {
-    eventually("the client is let in", || {
-        let mut client = Client::plain(broker.process.listener("plain"));
-        client.send(&connect(client_id, Some("pump"), b"secret", false));
-        let answer = client.receive()?;
-        (answer.kind() == CONNACK && answer.body[1] == 0).then(|| (client, answer.body[0] == 1))
-    })
-}
-
 fn expect_0x98(client: &mut Client) {
     let last = std::iter::from_fn(|| client.receive()).find(|packet| packet.kind() != PUBLISH);
     assert_eq!(last.map(|packet| (packet.kind(), packet.body[0])), Some((DISCONNECT, 0x98)));
@@ -56,10 +46,10 @@ fn any_broker_lists_describes_disconnects_and_deletes_the_clients_of_all() {
     let mut brokers = Broker::cluster_with(3, |raw| {
         (raw.sessions.queued_messages_max, raw.sessions.inflight_max) = (2, 2);
     });
-    let (mut away, _) = resume(&brokers[1], "away");
+    let (mut away, _) = brokers[1].resume("away");
     away.subscribe("away", 1);
     drop(away);
-    let (mut mute, _) = resume(&brokers[2], "mute");
+    let (mut mute, _) = brokers[2].resume("mute");
     mute.subscribe("mute", 1);
     let mut sender = brokers[1].plain("sender");
     let mut other =
@@ -102,7 +92,7 @@ fn any_broker_lists_describes_disconnects_and_deletes_the_clients_of_all() {
     [&mut mute, &mut other].into_iter().for_each(expect_0x98);
     assert_eq!(done(path::CLIENTS_DELETE, "nobody"), r#"{"deleted":false}"#);
     until_listed(asked, &json!({}), &[]);
-    let (_mute, was_present) = resume(&brokers[1], "mute");
+    let (_mute, was_present) = brokers[1].resume("mute");
     assert!(!was_present);
     eventually("the deletion is audited", || {
         let trail: AuditPage = serde_json::from_str(&asked.call("GET", path::AUDIT, "").1).ok()?;

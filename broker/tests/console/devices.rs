@@ -5,7 +5,7 @@ use std::time::Duration;
 use broker_admin_api::{Device, DeviceDiagnosis, DevicePage, DeviceVerdict, RefusalKind, path};
 use broker_config::RawConfig;
 use broker_core::cluster_state::Feature;
-use broker_policy::{Acl, AclType, Policy, Record};
+use broker_policy::{Acl, AclType, Record};
 use serde_json::{Value, json};
 use test_servers::Pki;
 
@@ -13,10 +13,11 @@ use super::ask;
 use crate::rules::fixture::Single;
 use crate::rules::{republish, rule};
 use crate::support::broker::Broker;
-use crate::support::client::{CONNACK, Client, SUBACK, connect, subscribe_to};
+use crate::support::client::{Client, SUBACK, connect, subscribe_to};
 use crate::support::eventually;
 use crate::support::metrics::number;
 use crate::support::node::policy;
+use crate::support::policy::edited;
 
 /// A new cluster, whose user may watch presence and may not use `denied/…`.
 fn cluster(size: usize, change: impl Fn(&mut RawConfig)) -> Vec<Broker> {
@@ -28,22 +29,13 @@ fn cluster(size: usize, change: impl Fn(&mut RawConfig)) -> Vec<Broker> {
         (AclType::SubscribePattern, "denied/subscribe", false),
         (AclType::PublishClientReceive, "denied/receive", false),
     ];
-    let acl = |(acl_type, topic, allow): (_, &str, _)| Acl {
-        acl_type,
-        topic: topic.into(),
-        priority: 1,
-        allow,
-        conditions: None,
-    };
+    let acl = |(acl_type, topic, allow)| Acl { priority: 1, ..Acl::new(acl_type, topic, allow) };
     let before = policy(&["pump"]);
-    let records = before.records().records().map(|record| match (**record).clone() {
-        Record::Role(mut role) => {
+    let wanted = edited(&before, |record| {
+        if let Record::Role(role) = record {
             role.acls.splice(..0, rules.map(acl));
-            Record::Role(role)
         }
-        other => other,
     });
-    let wanted = Policy::from_records(records).unwrap();
     brokers[0].change_policy(&before, &wanted);
     for broker in &brokers {
         broker.until_feature_level(Feature::DeviceActivity.level().into());
@@ -242,9 +234,7 @@ fn subscribe(broker: &Broker, client_id: &str, filters: &[&str]) -> Client {
 }
 
 fn overflow_queue(broker: &Broker, client_id: &str) {
-    let mut client = Client::plain(broker.process.listener("plain"));
-    client.send(&connect(client_id, Some("pump"), b"secret", false));
-    client.expect(CONNACK);
+    let (mut client, _) = broker.durable(client_id);
     client.subscribe("busy", 1);
     drop(client);
     eventually("it is registered", || {

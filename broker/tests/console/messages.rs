@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use crate::rules::fixture::Single;
 use crate::support::broker::Broker;
-use crate::support::client::{self, Client, PUBACK};
+use crate::support::client::{self, Client};
 use crate::support::eventually;
 
 #[track_caller]
@@ -33,13 +33,6 @@ fn pages(broker: &Broker, path: &str, mut query: Value, after: fn(&Value) -> Val
         }
         query["after"] = after(&page["items"][0]);
     }
-}
-
-fn durable(broker: &Broker, client_id: &str) -> Client {
-    let mut client = Client::plain(broker.process.listener("plain"));
-    client.send(&client::connect(client_id, Some("pump"), b"secret", false));
-    assert_eq!(client.expect(client::CONNACK).body[1], 0);
-    client
 }
 
 fn leave(broker: &Broker, client_id: &str, client: Client) {
@@ -133,8 +126,8 @@ fn delayed_messages(here: &Broker, there: &Broker) {
 }
 
 fn subscriptions_and_the_way(here: &Broker, there: &Broker) {
-    let (mut live, mut kept) = (there.plain("live"), durable(there, "kept"));
-    let (mut away, mut member) = (durable(here, "away"), there.plain("member"));
+    let (mut live, mut kept) = (there.plain("live"), there.durable("kept").0);
+    let (mut away, mut member) = (here.durable("away").0, there.plain("member"));
     live.subscribe("s/+", 0);
     kept.subscribe("s/#", 1);
     away.subscribe("s/a", 1);
@@ -177,7 +170,7 @@ fn subscriptions_and_the_way(here: &Broker, there: &Broker) {
     }
     let way = post(here, path::MESSAGES_EXPLAIN, message);
     assert_eq!(way["drop_reason"], "no subscription, rule or bridge matches the topic");
-    let mut away = durable(here, "away");
+    let mut away = here.durable("away").0;
     assert_eq!(away.acknowledged_message(), b"1");
     let mut clients = [live, kept, away];
     clients.iter_mut().for_each(|client| client.subscribe("end", 1));
@@ -242,8 +235,7 @@ fn a_standalone_broker_explains_its_rules_and_feeds_them_admin_publishes() {
         assert_eq!(columns(&way["integrations"], &["name", "outcome"]), json!([["hot", outcome]]));
         assert_eq!(way["drop_reason"].is_string(), outcome == "not_matched");
         if let Some(payload) = payload {
-            publisher.send(&client::publish_qos1("t", payload.as_bytes(), false));
-            publisher.expect(PUBACK);
+            publisher.publish_acknowledged("t", payload.as_bytes());
         }
     }
     assert_eq!(subscriber.message().1, b"device");

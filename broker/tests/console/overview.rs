@@ -6,7 +6,6 @@ use test_kit::eventually;
 
 use super::access_control::Lone;
 use crate::support::broker::Broker;
-use crate::support::client::{PUBACK, publish_qos1};
 
 /// Waits until the overview meets a condition.
 fn until(broker: &Broker, what: &str, is_met: impl Fn(&Overview) -> bool) -> Gathered<Overview> {
@@ -32,10 +31,7 @@ fn has(series: &[Option<f64>], value: f64) -> bool {
 fn the_overview_goes_from_healthy_to_down_and_the_history_survives_a_kill() {
     let mut brokers = Broker::cluster(3);
     let mut clients = [brokers[0].plain("a"), brokers[1].plain("b")];
-    eventually("a message is retained", || {
-        clients[0].send(&publish_qos1("state", b"on", true));
-        clients[0].expect(PUBACK).body.get(2).is_none_or(|code| *code < 0x80)
-    });
+    eventually("a message is retained", || clients[0].publish_retained("state", b"on") < 0x80);
     clients[1].publish("$SYS/forged", b"");
     let well = until(&brokers[2], "all is well, and the retained message counts once", |of| {
         let totals = (of.totals.connections, of.totals.retained_messages);

@@ -9,13 +9,13 @@ use broker_policy::Record;
 use mqtt_client::Options;
 use serde_json::{Value, json};
 
-use super::peer::Peer;
 use super::{Rig, digest, install, records, until_in_cluster};
 use crate::console::ask;
 use crate::support::broker::Broker;
 use crate::support::eventually;
 use crate::support::metrics::{get, number_in};
 use crate::support::node::policy;
+use crate::support::peer::Peer;
 use crate::support::process::connection;
 
 const PASS: &str = "(i32.const 0)";

@@ -5,11 +5,11 @@ use broker_admin_api::path;
 use mqtt_client::Options;
 use test_kit::guest::{Module, hook, padded};
 
-use super::peer::{Peer, durable, will};
 use super::{assert_has, change, digest, install, records, until_in_cluster};
 use crate::support::broker::Broker;
 use crate::support::eventually;
 use crate::support::node::policy;
+use crate::support::peer::{Peer, durable, will};
 
 const HOOKS: &[&str] = &["publish", "deliver", "timer"];
 const KEYS: &str = "timer_seconds = 1\nallow.metrics = true";

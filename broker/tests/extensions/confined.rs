@@ -4,9 +4,9 @@ use broker_admin_api::IntegrationState::{Failed, Running};
 use mqtt_client::Options;
 use test_kit::guest::{Module, cases, hook};
 
-use super::peer::{Peer, reply, shown};
 use super::{Rig, assert_has};
 use crate::support::eventually;
+use crate::support::peer::{Peer, reply, shown};
 
 const LOOP: &str = "(loop $again (br $again)) PASS";
 const RECURSION: &str = "(call $deeper) PASS";

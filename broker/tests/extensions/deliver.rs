@@ -3,8 +3,8 @@
 use mqtt_client::{Options, Packet};
 use test_kit::guest::{cases, hook};
 
-use super::peer::{durable, shown};
 use super::{Rig, Service};
+use crate::support::peer::{durable, shown};
 
 /// Payloads that are not delivered, except the first to `boss`.
 const WITHHELD: [&str; 3] = ["secret", "noise", "bug"];

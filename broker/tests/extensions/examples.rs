@@ -13,8 +13,8 @@ use serde_json::json;
 use test_kit::{has, left_out, tool};
 use test_servers::Web;
 
-use super::peer::{Peer, Reply, reply};
 use super::{Rig, assert_has, digest};
+use crate::support::peer::{Peer, Reply, reply};
 
 fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("..")

@@ -16,10 +16,10 @@ use serde_json::{Value, json};
 use test_kit::guest::{cases, hook};
 use test_servers::Web;
 
-use super::peer::{Peer, durable, will};
 use super::{Rig, relay};
 use crate::http::{Curl, check, listener};
 use crate::support::eventually;
+use crate::support::peer::{Peer, durable, will};
 
 /// These entry points can refuse a message. Each has the topic `t/NAME`.
 const SYNCHRONOUS: [&str; 4] = ["mqtt5", "mqtt3", "http", "console"];

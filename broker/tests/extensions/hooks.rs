@@ -6,10 +6,10 @@ use mqtt_client::{Options, Packet};
 use serde_json::json;
 use test_kit::guest::{Module, cases, hook};
 
-use super::peer::{Peer, durable, reply, shown, will};
 use super::{Rig, Service, assert_has, publishing, relay};
 use crate::support::eventually;
 use crate::support::metrics::number;
+use crate::support::peer::{Peer, durable, reply, shown, will};
 
 const TOO_HOT: (&str, &str) = ("hot", "(call $write REASON 'too hot') REFUSE");
 

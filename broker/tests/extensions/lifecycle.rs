@@ -7,10 +7,10 @@ use broker_admin_api::IntegrationState::Failed;
 use test_kit::guest::{Module, cases, hook, padded, wasm};
 use test_servers::Web;
 
-use super::peer::reply;
 use super::{Rig, assert_has, digest};
-use crate::support::durable::{Publisher, Subscriber, check_load, until_flows};
 use crate::support::eventually;
+use crate::support::load::Load;
+use crate::support::peer::reply;
 use crate::support::process::program;
 
 /// Replaces each payload with this text.
@@ -38,21 +38,15 @@ fn a_new_version_takes_over_between_two_messages_and_loses_none() {
     let keys =
         "topics = ['in/#']\nallow = { publish = ['load/#'], attributes = true, metrics = true }";
     let rig = Rig::started(&[("move", &mover(1), keys)]);
-    let (stop_sending, stop) = (Arc::default(), Arc::default());
-    let subscriber = Subscriber::start(rig.alone.role("subscriber", &stop), "load/#");
-    let publishers = [("one", "in/1", 1), ("two", "in/2", 2)].map(|(client_id, topic, qos)| {
-        Publisher::start(rig.alone.role(client_id, &stop_sending), topic, qos)
-    });
-    let flows = || until_flows(&[&publishers[0].acknowledged, &publishers[1].acknowledged]);
+    let load = Load::anonymous(rig.alone.address, ["in/1", "in/2"]);
     for module in [mover(2), mover(3)] {
-        flows();
+        load.flows();
         rig.edit(&rig.table("move", &module, keys));
         rig.until_runs("move", &module);
     }
-    flows();
-    stop_sending.store(true, Relaxed);
-    let last = publishers.map(Publisher::finish);
-    assert_eq!(check_load(subscriber, &stop, last), 0);
+    load.flows();
+    let (last, resumed) = load.finish();
+    assert_eq!(resumed, 0);
     let tally = rig.status("move").tally;
     assert_eq!((tally.failures, tally.skipped, tally.metrics.len()), (0, 0, 3));
     assert_eq!(tally.metrics.values().sum::<i64>().cast_unsigned(), last[0] + last[1]);

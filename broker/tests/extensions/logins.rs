@@ -4,20 +4,21 @@ use broker_admin_api::path;
 use broker_core::codec::Sensitive;
 use broker_core::codec::packet::{Auth, Connect, ConnectProperties};
 use broker_extension::ExtensionRecord;
-use broker_policy::{Acl, AclType, Group, Policy, Record, Role, RoleAssignment};
+use broker_policy::Policy;
 use broker_records::RecordKey;
 use mqtt_client::ProtocolVersion::V5;
 use mqtt_client::{Options, Packet, ReasonCode};
 use serde_json::{Value, json};
 use test_kit::guest::{Module, cases, hook};
 
-use super::peer::{Peer, Reply, reply, will};
 use super::{Service, change, install, until_in_cluster};
 use crate::console::ask;
 use crate::support::broker::Broker;
 use crate::support::client::Client;
 use crate::support::eventually;
 use crate::support::node::policy;
+use crate::support::peer::{Peer, Reply, reply, will};
+use crate::support::policy::pumps_group;
 
 const AUTHENTICATE: &[&str] = &["authenticate"];
 const LOGINS: &str = "allow.logins = true\n";
@@ -26,12 +27,7 @@ const ADMIT: &str = "(call $append GROUPS 'pumps') ALLOW";
 /// A cluster of one, with the user `pump` and the group `pumps`, whose members have `pumps/%u/#`.
 fn cluster() -> (Vec<Broker>, Policy) {
     let brokers = Broker::cluster_with(1, |raw| raw.mqtt.connect_timeout_seconds = 60);
-    let acl = |acl_type| Acl::new(acl_type, "pumps/%u/#", true);
-    let role = Role { acls: AclType::ALL.map(acl).to_vec(), ..Role::new("pumps") };
-    let roles = vec![RoleAssignment::new("pumps")];
-    let group = Group { name: "pumps".into(), roles, ..Group::default() };
-    let permissions = vec![Record::Role(role), Record::Group(group)];
-    let policy = change(&brokers, &policy(&["pump"]), permissions, Vec::new());
+    let policy = change(&brokers, &policy(&["pump"]), pumps_group(), Vec::new());
     (brokers, policy)
 }
 

@@ -11,7 +11,6 @@ mod http;
 mod lifecycle;
 mod logins;
 mod no_bypass;
-mod peer;
 mod presence;
 mod services;
 mod waiting;
@@ -32,10 +31,10 @@ use serde::Deserialize as _;
 use serde_json::{Value, json};
 use test_kit::http::HttpMessage;
 
-use self::peer::Peer;
 use crate::console::ask;
 use crate::rules::fixture::Single;
 use crate::support::broker::Broker;
+use crate::support::peer::Peer;
 use crate::support::{DEADLINE, eventually};
 
 /// The keys of a table, with limits that suit a busy machine where the test gives none.
@@ -208,15 +207,9 @@ pub(crate) fn records(name: &str, module: &[u8], hooks: &[&str], keys: &str) -> 
 /// Changes the records of a cluster, and waits until all brokers enforce them.
 fn change(brokers: &[Broker], before: &Policy, set: Vec<Record>, gone: Vec<RecordKey>) -> Policy {
     brokers[0].until_feature_level(6);
-    let change = before.change(set, gone).unwrap();
-    let (body, revision) = (serde_json::to_string(&change).unwrap(), change.to.to_string());
-    eventually("the records are changed", || {
-        let (_, answer) = brokers[0].call("POST", path::POLICY_CHANGES, &body);
-        anyhow::ensure!(brokers[0].status().policy.applied_revision == revision, answer);
-        Ok(())
-    });
-    brokers.iter().for_each(|broker| broker.until_enforced(&revision));
-    before.apply(&change).unwrap()
+    let after = brokers[0].edit_policy(before, set, gone);
+    brokers.iter().for_each(|broker| broker.until_enforced(&after.revision().to_string()));
+    after
 }
 
 /// Adds or replaces an extension, record by record, and waits until all brokers run it.

@@ -5,10 +5,10 @@ use mqtt_client::Options;
 use serde_json::{Value, json};
 use test_kit::guest::{cases, hook};
 
-use super::peer::{durable, will};
 use super::{Rig, Service, publishing};
 use crate::http::{Curl, check, listener};
 use crate::support::eventually;
+use crate::support::peer::{durable, will};
 
 const MASK: &str = "(call $write PAYLOAD 'masked') PASS";
 

@@ -4,8 +4,8 @@ use broker_core::codec::packet::Will;
 use mqtt_client::Options;
 use test_kit::guest::{Module, cases, hook};
 
-use super::peer::{durable, will};
 use super::{Rig, Service, publishing};
+use crate::support::peer::{durable, will};
 
 /// Guest code that runs `body` only for the client `pump`.
 fn for_pump(body: &str) -> String {

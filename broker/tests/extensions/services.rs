@@ -9,9 +9,9 @@ use test_kit::certificates::{ALWAYS, Ca, der};
 use test_kit::guest::{cases, hook};
 use test_kit::http::HttpMessage;
 
-use super::peer::{Peer, durable, shown};
 use super::{Held, Rig, Service, assert_has, publishing, relay};
 use crate::support::eventually;
+use crate::support::peer::{Peer, durable, shown};
 
 /// A module that makes the call specified in a payload, and replaces it with the result.
 fn caller(calls: &[(&str, &str)]) -> Vec<u8> {

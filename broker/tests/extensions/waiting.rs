@@ -6,8 +6,8 @@ use broker_core::codec::packet::Packet;
 use mqtt_client::{Options, ProtocolVersion, request};
 use test_kit::guest::{Module, cases, hook};
 
-use super::peer::{Peer, reply, reply_of, shown};
 use super::{Rig, Service};
+use crate::support::peer::{Peer, reply, reply_of, shown};
 
 /// Replaces the payload `ask` with the service's answer.
 fn asking(service: &Service) -> Vec<u8> {

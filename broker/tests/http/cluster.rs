@@ -7,7 +7,7 @@ use broker_policy::Record;
 use serde_json::{from_value, json};
 
 use super::{Curl, brokers, check, next};
-use crate::rules::faults::{add, until};
+use crate::rules::faults::until;
 use crate::support::broker::Broker;
 use crate::support::eventually;
 use crate::support::node::policy;
@@ -61,7 +61,7 @@ fn a_qos_0_message_for_a_rule_gets_no_success_without_a_quorum() {
     let actions = json!([{"republish": {"topic": "out"}}]);
     let spec = json!({"name": "r", "sql": r#"SELECT * FROM "in""#, "actions": actions});
     let rule = Record::of(&RuleRecord(from_value(spec).unwrap())).unwrap();
-    add(&brokers[0], &policy(&["pump"]), vec![rule]);
+    brokers[0].upsert(&policy(&["pump"]), vec![rule]);
     brokers[0].until_feature_level(FEATURE_LEVEL_MAX.into());
     until(&brokers[0], "r", |status| status.queue.is_some());
     let curl = pump(&brokers[0]);

@@ -6,7 +6,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use broker_admin_api::{BanChanged, path};
 use broker_config::{JwtSource, RawConfig, RawProvider};
-use broker_policy::{Acl, AclType, ClientIdPattern, Policy, Record, Role};
+use broker_policy::{Acl, AclType, ClientIdPattern, Policy, Record};
 use broker_revocation::{Reason, Revocation, RevokeRequest, Revoked};
 use operator_pki::LeafRequest;
 use serde_json::json;
@@ -18,25 +18,23 @@ use crate::console::ask;
 use crate::support::broker::Broker;
 use crate::support::client::DISCONNECT;
 use crate::support::node::policy;
+use crate::support::policy::edited;
 
 /// Each user has the topics below its name and its client identifier, which must be its name.
 /// All but `pinned` may also use HTTP.
 fn own_topics(users: &[&str]) -> Policy {
     let acls = ["%u/#", "by-id/%c"]
         .map(|topic| AclType::ALL.map(|acl_type| Acl::new(acl_type, topic, true)));
-    let all = policy(users);
-    let records = all.records().records().map(|record| match (**record).clone() {
-        Record::Client(mut client) => {
+    edited(&policy(users), |record| match record {
+        Record::Client(client) => {
             client.client_ids = vec![ClientIdPattern::parse(&client.username)];
             if client.username != "pinned" {
                 client.client_ids.insert(0, ClientIdPattern::parse("#http"));
             }
-            Record::Client(client)
         }
-        Record::Role(role) => Record::Role(Role { acls: acls.concat(), ..role }),
-        other => other,
-    });
-    Policy::from_records(records).unwrap()
+        Record::Role(role) => role.acls = acls.concat(),
+        _ => {}
+    })
 }
 
 fn basic(login: &str) -> String {
@@ -165,13 +163,11 @@ fn an_mqtt_client_with_the_callers_identifier_keeps_its_session_beside_them() {
 #[test]
 fn a_request_receives_no_reply_while_its_subscription_is_dormant() {
     let (broker, allowed) = (with_users(), own_topics(&USERS));
-    let mut records = Vec::from_iter(allowed.records().records().map(|it| (**it).clone()));
-    for record in &mut records {
-        let Record::Role(role) = record else { continue };
-        let (acl_type, topic) = (AclType::SubscribeLiteral, "pump/back".into());
-        role.acls.push(Acl { acl_type, topic, priority: 1, allow: false, conditions: None });
-    }
-    let denied = Policy::from_records(records).unwrap();
+    let denied = edited(&allowed, |record| {
+        let Record::Role(role) = record else { return };
+        role.acls
+            .push(Acl { priority: 1, ..Acl::new(AclType::SubscribeLiteral, "pump/back", false) });
+    });
     let (mut device, mut caller) = (broker.plain("pump"), Raw::to(broker.process.listener("http")));
     device.subscribe("pump/ask", 0);
     let request = "POST /topics/pump/ask?reply=60s&responseTopic=pump/back";

@@ -21,7 +21,7 @@ fn start(broker: &mut Mosquitto, lines: &str) {
 fn test_config(broker: &Mosquitto, lines: &str) -> (i32, String) {
     broker.write("m.conf", &[LISTENER, lines].concat());
     let output = broker.command(&["-c", "m.conf", "--test-config"]).output().unwrap();
-    let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+    let text = test_kit::printed(&output);
     (output.status.code().unwrap(), text)
 }
 

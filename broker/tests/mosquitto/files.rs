@@ -92,12 +92,7 @@ fn a_queue_has_its_configured_limit_and_logs_dropped_messages_once() {
         let mut broker = Mosquitto::new();
         let conf = "listener PORT 127.0.0.1\nallow_anonymous true\nmax_queued_messages 1\n";
         broker.start_with(&[conf, persistence].concat());
-        let away = || {
-            let mut client = Client::plain(broker.address);
-            client.send(&connect("away", None, b"", false));
-            assert_eq!(client.expect(CONNACK).body[1], 0);
-            client
-        };
+        let away = || Client::accepted(broker.address, &connect("away", None, b"", false));
         let mut client = away();
         client.subscribe("t", 1);
         client.send(&packet(0xE0, &[]));

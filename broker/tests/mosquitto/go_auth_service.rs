@@ -3,9 +3,7 @@
 use std::sync::{Arc, Mutex};
 
 use super::go_auth::{NOT_AUTHORIZED, assert_receives, hash, log_in, permissions, start};
-use crate::support::client::{
-    CONNACK, Client, DISCONNECT, connect_with, delayed_will, publish_qos1,
-};
+use crate::support::client::{Client, DISCONNECT, connect_with, delayed_will, publish_qos1};
 use crate::support::eventually;
 use crate::support::mosquitto::{Mosquitto, publish};
 use mqtt_client::{Message, Options, QoS, Session};
@@ -75,10 +73,8 @@ impl Service {
     }
 
     fn connect(&self, options: Options<'_>) -> Client {
-        let mut client = Client::plain(self.broker.address);
-        client.send(&connect_with(options.login(Some("ann"), Some(b"secret"))));
-        assert_eq!(client.expect(CONNACK).body[1], 0);
-        client
+        let connect = connect_with(options.login(Some("ann"), Some(b"secret")));
+        Client::accepted(self.broker.address, &connect)
     }
 }
 

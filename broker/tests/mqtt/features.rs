@@ -73,6 +73,14 @@ fn scram_line(broker: &Mosquitto, username: &str, password: &str) -> String {
     String::from_utf8(child.wait_with_output().unwrap().stdout).unwrap()
 }
 
+/// A broker that has not started, and the `broker.toml` that it imports for an open listener.
+fn imported() -> (Mosquitto, String) {
+    let broker = Mosquitto::new();
+    broker.write("m.conf", "listener PORT 127.0.0.1\nallow_anonymous true\nsys_interval 0\n");
+    let output = broker.command(&["import-mosquitto", "m.conf"]).output().unwrap();
+    (broker, String::from_utf8(output.stdout).unwrap())
+}
+
 #[test]
 fn a_client_authenticates_and_reauthenticates_with_scram() {
     let mut broker = Mosquitto::new();
@@ -123,9 +131,7 @@ fn scram_accepts_the_previous_password_until_the_deadline_of_a_rotation() {
         let previous =
             PreviousPassword { password: password.clone(), scram: scram(b"old"), since: 0, until };
         (pump.scram, pump.previous_password) = (scram(b"new"), Some(previous.into()));
-        let change = policy.change(vec![Record::Client(pump)], Vec::new()).unwrap();
-        let next = policy.apply(&change).unwrap();
-        broker.change_policy(&std::mem::replace(&mut policy, next), &policy);
+        policy = broker.upsert(&policy, vec![Record::Client(pump)]);
         broker.until_enforced(&policy.revision().to_string());
         let port = broker.process.listener("plain").port();
         for (password, expected) in
@@ -143,22 +149,17 @@ fn scram_accepts_the_previous_password_until_the_deadline_of_a_rotation() {
 
 #[test]
 fn a_configured_server_reference_is_sent_in_disconnect_and_connack() {
-    let mut broker = Mosquitto::new();
-    broker.write("m.conf", "listener PORT 127.0.0.1\nallow_anonymous true\nsys_interval 0\n");
-    let imported = broker.command(&["import-mosquitto", "m.conf"]).output().unwrap();
-    let text = String::from_utf8(imported.stdout).unwrap();
+    let (mut broker, text) = imported();
     let reference = b"\x1c\x00\x0eb.example:8883";
     let redirect = "\n[redirect]\nserver_reference = \"b.example:8883\"\n";
-    broker.write("broker.toml", &format!("{text}{redirect}"));
-    broker.start(&["run", "--config", "broker.toml"]);
+    broker.start_with_toml(&format!("{text}{redirect}"));
     let mut client = broker.client("c", None, b"");
     broker.signal("TERM");
     let end = client.expect(DISCONNECT).body;
     assert_eq!((end[0], &end[2..]), (0x9C, &reference[..]));
     assert_eq!(broker.wait().code(), Some(0));
 
-    broker.write("broker.toml", &format!("{text}{redirect}refuse_connects = true\n"));
-    broker.start(&["run", "--config", "broker.toml"]);
+    broker.start_with_toml(&format!("{text}{redirect}refuse_connects = true\n"));
     let mut client = Client::plain(broker.address);
     client.send(&connect("c", None, b"", true));
     let answer = client.expect(CONNACK).body;
@@ -173,12 +174,8 @@ fn a_configured_server_reference_is_sent_in_disconnect_and_connack() {
 
 #[test]
 fn a_delayed_message_is_published_after_its_publisher_has_gone() {
-    let mut broker = Mosquitto::new();
-    broker.write("m.conf", "listener PORT 127.0.0.1\nallow_anonymous true\nsys_interval 0\n");
-    let imported = broker.command(&["import-mosquitto", "m.conf"]).output().unwrap();
-    let text = String::from_utf8(imported.stdout).unwrap();
-    broker.write("broker.toml", &text.replace("messages_max = 0", "messages_max = 2"));
-    broker.start(&["run", "--config", "broker.toml"]);
+    let (mut broker, text) = imported();
+    broker.start_with_toml(&text.replace("messages_max = 0", "messages_max = 2"));
     let mut client = broker.client("c", None, b"");
     client.subscribe("#", 0);
     let mut publisher = broker.client("p", None, b"");
@@ -193,10 +190,7 @@ fn a_delayed_message_is_published_after_its_publisher_has_gone() {
 
 #[test]
 fn topics_are_rewritten_and_every_client_gets_its_auto_subscription() {
-    let mut broker = Mosquitto::new();
-    broker.write("m.conf", "listener PORT 127.0.0.1\nallow_anonymous true\nsys_interval 0\n");
-    let imported = broker.command(&["import-mosquitto", "m.conf"]).output().unwrap();
-    let text = String::from_utf8(imported.stdout).unwrap();
+    let (mut broker, text) = imported();
     let rewrite = |destination| {
         format!("{text}\n[[rewrites]]\nsource = \"old/+/#\"\ndestination = \"{destination}\"\n")
     };
@@ -206,8 +200,7 @@ fn topics_are_rewritten_and_every_client_gets_its_auto_subscription() {
     assert!(said.contains("rewrites[0].destination is \"new/$3\" and its source has 2"), "{said}");
 
     let auto = "\n[[auto_subscriptions]]\nfilter = \"new/%c/#\"\nqos = 0\n";
-    broker.write("broker.toml", &(rewrite("new/$1/$2") + auto));
-    broker.start(&["run", "--config", "broker.toml"]);
+    broker.start_with_toml(&(rewrite("new/$1/$2") + auto));
     let mut pump = broker.client("pump", None, b"");
     let mut other = broker.client("other", None, b"");
     other.subscribe("old/pump/#", 0);

@@ -1,13 +1,14 @@
 //! Connection limits and abusive clients.
 
 use broker_cluster::inter_thread::AdmissionLimits;
-use broker_policy::{Client as ClientRecord, Policy, Quotas, Record};
+use broker_policy::{Policy, Quotas, Record};
 
 use crate::support::client::{
     CONNACK, Client, SUBACK, connect, connect_tcp, packet, subscribe_to_a_hundred,
 };
 use crate::support::eventually;
 use crate::support::node::{Node, Options, limits, policy};
+use crate::support::policy::edited;
 
 const QUOTA_EXCEEDED: u8 = 0x97;
 
@@ -83,16 +84,11 @@ fn a_connection_beyond_the_per_address_limit_is_refused() {
 
 /// A policy that gives `pump` this connection quota.
 fn with_quota(connections: u32) -> Policy {
-    let records = policy(&["pump"]).records().records().map(|record| (**record).clone()).collect();
-    let limited = |record: Record| match record {
-        Record::Client(client) => {
-            let quotas = Quotas { connections: Some(connections), ..Quotas::default() };
-            Record::Client(ClientRecord { quotas, ..client })
+    edited(&policy(&["pump"]), |record| {
+        if let Record::Client(client) = record {
+            client.quotas = Quotas { connections: Some(connections), ..Quotas::default() };
         }
-        other => other,
-    };
-    let records: Vec<Record> = records;
-    Policy::from_records(records.into_iter().map(limited)).unwrap()
+    })
 }
 
 #[test]
@@ -170,9 +166,7 @@ fn two_thousand_half_finished_connections_use_no_client_slots_and_time_out() {
     assert!(node.plain_reading().accepted >= COUNT as u64);
     other.ping();
     drop(half);
-    let mut again = Client::plain(node.plain);
-    again.send(&connect("again", Some("pump"), b"secret", true));
-    assert_eq!(again.expect(CONNACK).body[1], 0);
+    Client::accepted(node.plain, &connect("again", Some("pump"), b"secret", true));
 }
 
 #[test]

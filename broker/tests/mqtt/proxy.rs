@@ -28,15 +28,13 @@ fn headers() -> [(Vec<u8>, &'static str); 4] {
 
 fn started(protocol: &str) -> Mosquitto {
     let mut broker = Mosquitto::new();
-    broker.write(
-        "broker.toml",
+    broker.start_with_toml(
         &"data_dir = 'data'\nworkers = 1\n[log]\nlevel = 'debug'\n\
          [limits]\nconnections_per_address_max = 1\n[policy]\n[[listeners]]\nname = 'a'\n\
          protocol = 'PROTOCOL'\naddress = '127.0.0.1'\nport = PORT\nanonymous = true\n\
          proxy_protocol = true\nacknowledge_plaintext = true\n"
             .replace("PROTOCOL", protocol),
     );
-    broker.start(&["run", "--config", "broker.toml"]);
     broker
 }
 

@@ -2,12 +2,12 @@
 //! exactly once at QoS 2.
 
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex};
 
 use crate::support::broker::Broker;
 use crate::support::client::{CONNACK, Client, connect};
-use crate::support::durable::{Places, Publisher, Role, Subscriber, check_load};
+use crate::support::durable::{Publisher, Role, Subscriber, check_load};
 use crate::support::eventually;
 use crate::support::standalone::Standalone;
 use broker_config::Durability;
@@ -29,12 +29,7 @@ fn check(addresses: &[SocketAddr], username: Option<&'static str>) {
     let role = |client_id, stop: &Arc<AtomicBool>, from: usize| {
         let mut places = addresses.to_vec();
         places.rotate_left(from % addresses.len());
-        Role {
-            client_id,
-            username,
-            places: Places::new(Mutex::new(places)),
-            stop: Arc::clone(stop),
-        }
+        Role::new(client_id, username, places, stop)
     };
     let subscriber = Subscriber::start(role("subscriber", &stop_subscriber, 0), "load/#");
     let lasts = [(); 2].map(|()| Arc::new(AtomicU64::new(WAITING_MAX)));

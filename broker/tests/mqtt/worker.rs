@@ -187,9 +187,7 @@ fn accepting_waits_for_the_connection_rate() {
 #[test]
 fn a_newer_connection_takes_the_client_id_and_its_session() {
     let node = Node::start(Options::default());
-    let mut older = Client::plain(node.plain);
-    older.send(&connect("same", Some("pump"), b"secret", false));
-    older.expect(CONNACK);
+    let mut older = Client::accepted(node.plain, &connect("same", Some("pump"), b"secret", false));
     older.subscribe("news", 0);
     // The least loaded worker is the other one: the session moves.
     let mut newer = Client::plain(node.plain);

@@ -1,7 +1,6 @@
 //! Peer links over a network that can drop all traffic.
 
 use std::net::SocketAddr;
-use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -13,9 +12,8 @@ use broker_cluster::{
 use broker_tls::PeerTls;
 use bytes::Bytes;
 use test_kit::soon;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::watch;
+use test_servers::Proxy;
+use tokio::net::TcpListener;
 
 use super::certificates::PeerCa;
 use super::node::CLUSTER_ID;
@@ -93,61 +91,19 @@ pub(crate) async fn end_that_speaks(
     End { links, recorder, tls, address }
 }
 
-/// A proxy that forwards while enabled, and counts connections.
-async fn network(to: SocketAddr) -> (SocketAddr, watch::Sender<bool>, Arc<AtomicUsize>) {
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let address = listener.local_addr().unwrap();
-    let (passes, gate) = watch::channel(true);
-    let connections = Arc::new(AtomicUsize::new(0));
-    let counter = Arc::clone(&connections);
-    tokio::spawn(async move {
-        loop {
-            let (near, _) = listener.accept().await.unwrap();
-            counter.fetch_add(1, Ordering::Relaxed);
-            let far = TcpStream::connect(to).await.unwrap();
-            let (near_read, near_write) = near.into_split();
-            let (far_read, far_write) = far.into_split();
-            tokio::spawn(pass(near_read, far_write, gate.clone()));
-            tokio::spawn(pass(far_read, near_write, gate.clone()));
-        }
-    });
-    (address, passes, connections)
-}
-
-async fn pass(
-    mut from: impl AsyncReadExt + Unpin,
-    mut to: impl AsyncWriteExt + Unpin,
-    mut gate: watch::Receiver<bool>,
-) {
-    let mut buffer = vec![0; 64 << 10];
-    loop {
-        if gate.wait_for(|passes| *passes).await.is_err() {
-            return;
-        }
-        match from.read(&mut buffer).await {
-            Ok(count) if count > 0 => {
-                if to.write_all(&buffer[..count]).await.is_err() {
-                    return;
-                }
-            }
-            _ => return,
-        }
-    }
-}
-
 /// A dials B through its own proxy; B does not dial.
-async fn pair() -> (End, End, watch::Sender<bool>) {
+async fn pair() -> (End, End, Proxy) {
     let ca = PeerCa::new();
     let b = end(ca.tls(CLUSTER_ID, "b"), 2, "b", None).await;
-    let (address, passes, _) = network(b.address).await;
-    let a = end(ca.tls(CLUSTER_ID, "a"), 1, "a", Some(address)).await;
+    let proxy = Proxy::start(&b.address.to_string());
+    let a = end(ca.tls(CLUSTER_ID, "a"), 1, "a", proxy.address().parse().ok()).await;
     soon("link", || a.links.is_live(NodeId(2))).await;
-    (a, b, passes)
+    (a, b, proxy)
 }
 
 #[tokio::test]
 async fn each_request_gets_its_own_response() {
-    let (a, b, _passes) = pair().await;
+    let (a, b, _proxy) = pair().await;
     let asked: Vec<_> = (0..100u32)
         .map(|number| (number, a.links.request(NodeId(2), ECHO, &number.to_le_bytes())))
         .collect();
@@ -170,7 +126,7 @@ async fn each_request_gets_its_own_response() {
 /// The admin API starts after the links.
 #[tokio::test]
 async fn a_handler_registered_late_serves_existing_links() {
-    let (a, b, _passes) = pair().await;
+    let (a, b, _proxy) = pair().await;
     a.links.request(NodeId(2), ECHO, b"").await.unwrap();
     b.links.register_handler(LATE..=LATE, Arc::new(Recorder::default()));
     assert_eq!(a.links.request(NodeId(2), LATE, b"here").await.unwrap(), "here");
@@ -178,7 +134,7 @@ async fn a_handler_registered_late_serves_existing_links() {
 
 #[tokio::test]
 async fn one_way_frames_arrive_in_order_and_long_ones_are_refused() {
-    let (a, b, _passes) = pair().await;
+    let (a, b, _proxy) = pair().await;
     let large = vec![7; FRAME_BODY_BYTES_MAX];
     for number in 0..1000u32 {
         a.links.send(NodeId(2), KEEP, &number.to_le_bytes()).unwrap();
@@ -198,17 +154,17 @@ async fn one_way_frames_arrive_in_order_and_long_ones_are_refused() {
 
 #[tokio::test]
 async fn a_silent_link_is_closed_and_replaced_and_its_calls_fail() {
-    let (a, b, passes) = pair().await;
+    let (a, b, proxy) = pair().await;
     let waiting = a.links.request(NodeId(2), NEVER, b"");
     soon("request", || !b.recorder.held.lock().unwrap().is_empty()).await;
-    passes.send_replace(false);
+    proxy.stall();
     assert_eq!(waiting.await.unwrap_err(), LinkError::Closed { node: NodeId(2) });
     soon("down", || !a.links.is_live(NodeId(2))).await;
     let error = a.links.send(NodeId(2), KEEP, b"x").unwrap_err();
     assert_eq!(error, LinkError::NoLink { node: NodeId(2) });
     soon("closed there too", || b.links.status().accepted.is_empty()).await;
 
-    passes.send_replace(true);
+    proxy.heal();
     soon("up again", || a.links.is_live(NodeId(2))).await;
     assert_eq!(a.links.request(NodeId(2), ECHO, b"back").await.unwrap()[..], *b"back");
     let (node, name) = (NodeId(2), "b".to_owned());
@@ -223,7 +179,7 @@ async fn a_silent_link_is_closed_and_replaced_and_its_calls_fail() {
 
 #[tokio::test]
 async fn a_handler_panic_closes_only_the_current_link() {
-    let (a, b, _passes) = pair().await;
+    let (a, b, _proxy) = pair().await;
     let error = a.links.request(NodeId(2), PANIC, b"").await.unwrap_err();
     assert_eq!(error, LinkError::Closed { node: NodeId(2) });
     soon("down", || !a.links.is_live(NodeId(2))).await;
@@ -234,8 +190,8 @@ async fn a_handler_panic_closes_only_the_current_link() {
 
 #[tokio::test]
 async fn a_slow_peer_costs_droppable_frames_first_and_then_its_link() {
-    let (a, _b, passes) = pair().await;
-    passes.send_replace(false);
+    let (a, _b, proxy) = pair().await;
+    proxy.stall();
     let frame = vec![1; 1 << 20];
     let mut dropped = 0;
     for _ in 0..20 {
@@ -253,7 +209,7 @@ async fn a_slow_peer_costs_droppable_frames_first_and_then_its_link() {
 
 #[tokio::test]
 async fn new_certificates_are_used_from_the_next_connection_on() {
-    let (a, b, _passes) = pair().await;
+    let (a, b, _proxy) = pair().await;
     let other = PeerCa::new();
     b.tls.store(Arc::new(other.tls(CLUSTER_ID, "b")));
     // The established link is unaffected.
@@ -287,13 +243,12 @@ async fn a_node_does_not_link_to_itself_and_links_a_peer_with_two_addresses_once
     let ca = PeerCa::new();
     let a = end(ca.tls(CLUSTER_ID, "a"), 1, "a", None).await;
     let b = end(ca.tls(CLUSTER_ID, "b"), 2, "b", None).await;
-    let (first_way, _first, by_first) = network(b.address).await;
-    let (second_way, _second, by_second) = network(b.address).await;
-    let peers = [a.address, first_way, second_way].map(|address| address.to_string());
+    let [first, second] = [(); 2].map(|()| Proxy::start(&b.address.to_string()));
+    let peers = [a.address.to_string(), first.address(), second.address()];
     a.links.set_discovery(Discovery::Static { peers: peers.to_vec() });
     soon("link", || a.links.is_live(NodeId(2))).await;
     // The second route is probed periodically, in case the first fails.
-    let tries = || by_first.load(Ordering::Relaxed) + by_second.load(Ordering::Relaxed);
+    let tries = || first.connections() + second.connections();
     soon("more tries", || tries() >= 4).await;
     let up = LinkEvent::Up { node: NodeId(2), name: "b".to_owned() };
     assert_eq!(*a.recorder.events.lock().unwrap(), [up]);

@@ -7,7 +7,7 @@ use broker_policy::Record;
 use serde_json::json;
 use test_servers::Postgres;
 
-use super::faults::{add, until};
+use super::faults::until;
 use super::fixture::Single;
 use super::{database, insert, republish, rule};
 use crate::streams::rig::{ROOMY, add_streams, publish, table};
@@ -98,7 +98,7 @@ fn another_broker_resumes_the_backfill_when_its_broker_dies() {
     let tables: toml::Table = tables(&postgres, "-1h").parse().unwrap();
     let sink = Record::of(&SinkRecord(tables["sink"][0].clone().try_into().unwrap()));
     let rule = Record::of(&RuleRecord(tables["rule"][0].clone().try_into().unwrap()));
-    add(&brokers[0], &policy, vec![sink.unwrap(), rule.unwrap()]);
+    brokers[0].upsert(&policy, vec![sink.unwrap(), rule.unwrap()]);
     let first = eventually("one broker has the turn", || {
         brokers.iter().position(|broker| until(broker, "r", waiting(50, 250)).state == Running)
     });

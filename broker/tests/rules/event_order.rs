@@ -6,7 +6,7 @@ use broker_integration_spec::RuleRecord;
 use broker_policy::Record;
 use serde_json::{from_value, json};
 
-use super::faults::{add, until};
+use super::faults::until;
 use crate::support::broker::Broker;
 use crate::support::node::policy;
 
@@ -18,7 +18,7 @@ fn a_rule_sees_a_roaming_clients_connects_messages_and_disconnects_in_order() {
     let actions = json!([{"republish": {"topic": "out", "payload": "${event}"}}]);
     let spec: RuleSpec =
         from_value(json!({"name": "r", "sql": sql, "ordered": true, "actions": actions})).unwrap();
-    add(&brokers[0], &policy(&["pump"]), vec![Record::of(&RuleRecord(spec)).unwrap()]);
+    brokers[0].upsert(&policy(&["pump"]), vec![Record::of(&RuleRecord(spec)).unwrap()]);
     for broker in &brokers {
         broker.until_feature_level(FEATURE_LEVEL_MAX.into());
         until(broker, "r", |status| status.queue.is_some());

@@ -1,13 +1,13 @@
 //! Three brokers under load and faults. A checker counts the rows in PostgreSQL.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex};
 
 use broker_admin_api::IntegrationState::{Failed, Running, Standby};
 use broker_admin_api::{IntegrationStatus, path};
 use broker_config::{ActionSpec, RuleSpec, SinkAction, SinkSpec, SqlSink};
 use broker_integration_spec::{RuleRecord, SinkRecord};
-use broker_policy::{Policy, Record};
+use broker_policy::Record;
 use test_servers::{DATABASE, PASSWORD, Postgres, Proxy, USER};
 
 use crate::support::broker::Broker;
@@ -52,12 +52,6 @@ fn sink(postgres: &Postgres, address: String) -> Record {
     Record::of(&SinkRecord(spec)).unwrap()
 }
 
-pub(crate) fn add(broker: &Broker, before: &Policy, records: Vec<Record>) -> Policy {
-    let after = before.apply(&before.change(records, Vec::new()).unwrap()).unwrap();
-    broker.change_policy(before, &after);
-    after
-}
-
 pub(crate) fn until(
     broker: &Broker,
     name: &str,
@@ -80,8 +74,7 @@ impl Load {
         let mut addresses: Vec<_> = brokers.iter().map(|it| it.process.listener("plain")).collect();
         let publishers = PUBLISHERS.map(|client_id| {
             addresses.rotate_left(1);
-            let places = Arc::new(Mutex::new(addresses.clone()));
-            let role = Role { client_id, username: Some("pump"), places, stop: Arc::clone(&stop) };
+            let role = Role::new(client_id, Some("pump"), addresses.clone(), &stop);
             Publisher::start_with(role, client_id, 2, Arc::clone(&last))
         });
         Self { publishers: publishers.into(), last, stop }
@@ -130,11 +123,9 @@ fn every_message_arrives_once_while_the_target_the_link_and_a_broker_fail() {
         ));
     }
     let (proxy, mut brokers) = (Proxy::start(&postgres.server.address()), Broker::cluster(3));
-    eventually("the level is raised", || {
-        brokers.iter().all(|it| it.status().cluster_feature_level >= 5)
-    });
+    brokers.iter().for_each(|broker| broker.until_feature_level(5));
     // The rules come before their sink, and collect messages without it.
-    let with_rules = add(&brokers[0], &policy(&["pump"]), RULES.map(rule).into());
+    let with_rules = brokers[0].upsert(&policy(&["pump"]), RULES.map(rule).into());
     for broker in &brokers {
         until(broker, "spread", |status| status.state == Failed && status.queue.is_some());
     }
@@ -142,7 +133,7 @@ fn every_message_arrives_once_while_the_target_the_link_and_a_broker_fail() {
         brokers[1].call("POST", path::POLICY_RECORDS, r#"["rule/spread", "client/pump"]"#);
     assert_eq!(serde_json::from_str::<Vec<Record>>(&read).unwrap(), [rule("spread")]);
     let load = Load::start(&brokers);
-    load.during(|| drop(add(&brokers[0], &with_rules, vec![sink(&postgres, proxy.address())])));
+    load.during(|| drop(brokers[0].upsert(&with_rules, vec![sink(&postgres, proxy.address())])));
     load.check(&brokers[0], &postgres);
     // The key hides repeats, but the sequence counts them. An election may cause a few.
     for name in RULES {

@@ -8,9 +8,7 @@ use serde_json::json;
 use super::fixture::Single;
 use super::{republish, rule};
 use crate::bridges::rig::{Watcher, message, publish, start_with_bridge, until_state};
-use crate::support::client::{
-    CONNACK, Client, PUBACK, PUBLISH, connect_with, delayed_will, publish_qos1,
-};
+use crate::support::client::{Client, PUBLISH, connect_with, delayed_will};
 use crate::support::eventually;
 
 const REFUSE: &str = "";
@@ -35,10 +33,7 @@ fn with_will(broker: &Single, payload: &str) -> Client {
     let will = Message::new("out/checked", payload.as_bytes(), QoS::AtLeastOnce);
     let will = delayed_will(Message { retain: true, ..will }, 0);
     let options = Options::new("device").session(Session::Resumed { seconds: 60 }).will(will);
-    let mut client = Client::plain(broker.alone.address);
-    client.send(&connect_with(options));
-    assert_eq!(client.expect(CONNACK).body[1], 0);
-    client
+    Client::accepted(broker.alone.address, &connect_with(options))
 }
 
 fn watcher(broker: &Single) -> Watcher {
@@ -161,8 +156,7 @@ fn a_client_that_takes_its_session_over_publishes_after_its_checked_will() {
     let (mut watcher, mut _earlier) = (watcher(&broker), with_will(&broker, "0"));
     for _ in 0..10 {
         let mut device = with_will(&broker, "0");
-        device.send(&publish_qos1("out/checked", b"1", true));
-        device.expect(PUBACK);
+        device.publish_retained("out/checked", b"1");
         let mut seen = [(); 2].map(|()| watcher.next_live().text);
         seen.sort();
         assert_eq!(seen, ["out/checked 0", "out/checked 1"]);

@@ -12,7 +12,6 @@ use serde_json::{Value, json};
 
 use super::{BAD, GOOD, TEMPERATURE, TOO_HOT, assert_holds, assert_passes, assert_refused};
 use crate::console::ask;
-use crate::console::clients::resume;
 use crate::support::broker::Broker;
 use crate::support::client::{CONNACK, Client, DISCONNECT, PUBACK, PUBLISH, connect, publish_qos1};
 use crate::support::eventually;
@@ -39,14 +38,9 @@ fn set(brokers: &[Broker], before: &Policy, records: Vec<Record>) -> Policy {
 }
 
 fn set_at_any_level(brokers: &[Broker], before: &Policy, records: Vec<Record>) -> Policy {
-    let change = before.change(records, Vec::new()).unwrap();
-    let (body, revision) = (serde_json::to_string(&change).unwrap(), change.to.to_string());
-    eventually("the schemas are set", || {
-        brokers[0].call("POST", path::POLICY_CHANGES, &body);
-        brokers[0].status().policy.applied_revision == revision
-    });
-    brokers.iter().for_each(|broker| broker.until_enforced(&revision));
-    before.apply(&change).unwrap()
+    let after = brokers[0].upsert(before, records);
+    brokers.iter().for_each(|broker| broker.until_enforced(&after.revision().to_string()));
+    after
 }
 
 fn until_all(brokers: &[Broker], count: usize, state: IntegrationState) {
@@ -124,10 +118,10 @@ fn every_broker_gives_each_outcome_and_any_of_them_reports_all_failures() {
 fn a_diverted_message_outlives_the_broker_that_acknowledged_it() {
     let mut brokers = Broker::cluster(3);
     set(&brokers, &policy(&["pump"]), vec![schema("t", "divert")]);
-    resume(&brokers[0], "away").0.subscribe("bad/#", 1);
+    brokers[0].resume("away").0.subscribe("bad/#", 1);
     assert_passes(&mut brokers[0].plain("pump"), "t", BAD);
     brokers[0].process.kill();
-    assert_holds(&resume(&brokers[1], "away").0.expect(PUBLISH), &["bad/t", TOO_HOT, "250}"]);
+    assert_holds(&brokers[1].resume("away").0.expect(PUBLISH), &["bad/t", TOO_HOT, "250}"]);
 }
 
 #[test]

@@ -20,9 +20,7 @@ const REFUSED: &str = "invalid configuration; keeping the previous one";
 
 /// The output of `mqtt-broker check`, if it fails.
 fn complaint(broker: &Single) -> Option<String> {
-    let check = program().args(["check", "--config"]).arg(broker.path("broker.toml")).output();
-    let check = check.unwrap();
-    (!check.status.success()).then(|| String::from_utf8_lossy(&check.stderr).into_owned())
+    test_kit::outcome(program().args(["check", "--config"]).arg(broker.path("broker.toml"))).err()
 }
 
 #[test]

@@ -7,7 +7,7 @@ use serde_json::json;
 
 use super::{BAD, GOOD, TEMPERATURE, TOO_HOT, assert_passes, assert_refused, json_schema, table};
 use crate::rules::fixture::Single;
-use crate::support::client::{PINGRESP, PUBACK, publish, publish_qos1};
+use crate::support::client::{PINGRESP, publish};
 
 #[test]
 fn explaining_a_message_path_shows_schema_results_and_follows_a_diversion() {
@@ -51,8 +51,7 @@ fn an_empty_retained_payload_deletes_on_a_checked_topic() {
     assert_refused(&mut pump, "t", b"", "schema t: ");
     let mut reader = broker.subscriber("t");
     for (payload, retained) in [(GOOD, Some(GOOD)), (&[][..], None)] {
-        pump.send(&publish_qos1("t", payload, true));
-        assert_eq!(pump.expect(PUBACK).body.get(2).unwrap_or(&0), &0);
+        assert_eq!(pump.publish_retained("t", payload), 0);
         // After the live copy, only a retained message can follow a new subscription.
         assert_eq!(reader.message().1, payload);
         reader.subscribe("t", 0);

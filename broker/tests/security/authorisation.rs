@@ -21,8 +21,7 @@ use test_kit::http::Http;
 
 use crate::support::broker::Broker;
 use crate::support::client::{
-    CONNACK, Client, PUBLISH, connect_tcp, connect_with, delayed_will, packet, publish_qos1,
-    subscribe_to,
+    Client, PUBLISH, connect_tcp, connect_with, delayed_will, packet, publish_qos1, subscribe_to,
 };
 use crate::support::eventually;
 use crate::support::node::policy;
@@ -209,10 +208,8 @@ impl World {
     }
 
     fn upsert(&mut self, records: Vec<Record>) {
-        let next = self.policy.apply(&self.policy.change(records, Vec::new()).unwrap()).unwrap();
-        self.broker.change_policy(&self.policy, &next);
-        self.broker.until_enforced(&next.revision().to_string());
-        self.policy = next;
+        self.policy = self.broker.upsert(&self.policy, records);
+        self.broker.until_enforced(&self.policy.revision().to_string());
     }
 
     /// Generates other MqttAcls, and applies what the operator compiles from them.
@@ -276,10 +273,11 @@ impl World {
             options = options
                 .will(delayed_will(Message::new(topic, payload.as_bytes(), QoS::AtLeastOnce), 0));
         }
-        let mut client =
-            Client::plain(self.broker.process.listener(&listener(Protocol::Mqtt, mount)));
-        client.send(&connect_with(options));
-        assert_eq!(client.expect(CONNACK).body[1], 0);
+        let connect = connect_with(options);
+        let client = Client::accepted(
+            self.broker.process.listener(&listener(Protocol::Mqtt, mount)),
+            &connect,
+        );
         Device { client, id: id.to_owned(), mount, received: Vec::new() }
     }
 

@@ -4,9 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker_admin_api::{AuditPage, path};
-use broker_policy::{Policy, Record, RecordKey};
+use broker_policy::{Record, RecordKey};
 use broker_revocation::{
-    IssuerId, List, REVOCATION_LEVEL, Reason, Revocation, RevokeRequest, Revoked, Shard,
+    IssuerId, List, REVOCATION_LEVEL, Reason, Revocation, RevokeRequest, Shard,
 };
 use broker_tls::revoked::{CertificateId, RevokedSet};
 use operator_pki::LeafRequest;
@@ -62,25 +62,8 @@ impl Device {
 
 fn cluster(size: usize) -> Vec<Broker> {
     let brokers = Broker::cluster(size);
-    let is_raised = |broker: &Broker| broker.status().cluster_feature_level >= REVOCATION_LEVEL;
-    eventually("the feature level is raised", || brokers.iter().all(is_raised));
+    brokers.iter().for_each(|broker| broker.until_feature_level(REVOCATION_LEVEL.into()));
     brokers
-}
-
-fn revoke(broker: &Broker, certificates: Vec<Revocation>) {
-    let body = json!(RevokeRequest { certificates, no_wait: false }).to_string();
-    eventually("the revocation is enforced", || {
-        let answer = broker.call("POST", path::REVOCATIONS, &body).1;
-        serde_json::from_str::<Revoked>(&answer).ok().filter(|revoked| revoked.enforced)
-    });
-}
-
-fn change(broker: &Broker, before: &Policy, put: Vec<Record>, remove: Vec<RecordKey>) -> Policy {
-    let change = before.change(put, remove).unwrap();
-    let (code, answer) = broker.call("POST", path::POLICY_CHANGES, &json!(change).to_string());
-    assert_eq!(code, 200, "{answer}");
-    broker.until_enforced(&change.to.to_string());
-    before.apply(&change).unwrap()
 }
 
 #[track_caller]
@@ -98,7 +81,7 @@ fn every_broker_closes_and_refuses_a_revoked_certificate_and_keeps_the_users_oth
         places.map(|(n, broker)| device.enter(broker, &format!("{name}-{n}"))).collect()
     };
     let (thieves, others) = (enter(&stolen, "thief"), enter(&other, "other"));
-    revoke(&brokers[1], vec![stolen.entry()]);
+    brokers[1].revoke(vec![stolen.entry()]);
     for broker in &brokers {
         assert_eq!(broker.metric("revoked_certificates"), 1);
         assert_eq!(stolen.knock(broker, "thief").0, NOT_AUTHORIZED);
@@ -120,7 +103,7 @@ fn the_log_and_the_audit_trail_say_that_a_refused_clients_certificate_is_revoked
     let broker = &cluster(1)[0];
     let device = Device::new(&broker.pki);
     device.enter(broker, "first").ping();
-    revoke(broker, vec![device.entry()]);
+    broker.revoke(vec![device.entry()]);
     eventually("the log has the reason", || {
         assert_eq!(device.knock(broker, "thief").0, NOT_AUTHORIZED);
         let mut lines = broker.process.lines().into_iter();
@@ -140,7 +123,7 @@ fn a_resumed_session_is_closed_like_any_other_and_its_ticket_is_void() {
     device.enter(broker, "first").ping();
     let resumed = device.enter(broker, "second");
     assert!(resumed.is_resumed());
-    revoke(broker, vec![device.entry()]);
+    broker.revoke(vec![device.entry()]);
     is_sent_away(resumed);
     let (answer, client) = device.knock(broker, "third");
     assert_eq!((answer, client.is_resumed()), (NOT_AUTHORIZED, false));
@@ -151,7 +134,7 @@ fn a_certificate_revoked_between_handshake_and_connect_is_refused() {
     let broker = &cluster(1)[0];
     let device = Device::new(&broker.pki);
     let mut waiting = Client::secure(broker.process.listener("secure"), &device.config);
-    revoke(broker, vec![device.entry()]);
+    broker.revoke(vec![device.entry()]);
     let _ = waiting.try_send(&connect("late", None, b"", true));
     assert!(waiting.receive().is_none_or(|answer| answer.body[1] == NOT_AUTHORIZED));
 }
@@ -189,10 +172,10 @@ fn a_declared_serial_number_is_revoked_once_its_revision_applies_and_until_it_is
     let client = device.enter(broker, "held");
     let entry = Revocation::of_serial(device.entry().serial, Reason::CertificateHold);
     let record = Record::of(&Shard::declared(vec![entry])).unwrap();
-    let held = change(broker, &policy(&["pump"]), vec![record.clone()], Vec::new());
+    let held = broker.edit_policy_once(&policy(&["pump"]), vec![record.clone()], Vec::new());
     assert_eq!(device.knock(broker, "again").0, NOT_AUTHORIZED);
     is_sent_away(client);
-    change(broker, &held, Vec::new(), vec![record.key()]);
+    broker.edit_policy_once(&held, Vec::new(), vec![record.key()]);
     device.enter(broker, "free");
 }
 
@@ -201,7 +184,7 @@ fn the_same_serial_number_of_another_issuer_is_another_certificate() {
     let broker = &cluster(1)[0];
     let device = Device::new(&broker.pki);
     let mut client = device.enter(broker, "first");
-    revoke(broker, vec![Revocation { issuer: Some(IssuerId::of_name(b"x")), ..device.entry() }]);
+    broker.revoke(vec![Revocation { issuer: Some(IssuerId::of_name(b"x")), ..device.entry() }]);
     client.ping();
     device.enter(broker, "second");
 }
@@ -213,11 +196,11 @@ fn suspending_or_deleting_a_user_closes_its_connections_with_administrative_acti
     let user = before.client("pump").unwrap().clone();
     let client = device.enter(broker, "suspended");
     let disabled = Record::Client(broker_policy::Client { disabled: true, ..user.clone() });
-    let suspended = change(broker, &before, vec![disabled], Vec::new());
+    let suspended = broker.edit_policy_once(&before, vec![disabled], Vec::new());
     is_sent_away(client);
-    change(broker, &suspended, vec![Record::Client(user)], Vec::new());
+    broker.edit_policy_once(&suspended, vec![Record::Client(user)], Vec::new());
     let client = device.enter(broker, "deleted");
-    change(broker, &before, Vec::new(), vec![RecordKey::client("pump")]);
+    broker.edit_policy_once(&before, Vec::new(), vec![RecordKey::client("pump")]);
     is_sent_away(client);
 }
 

@@ -59,9 +59,7 @@ impl Caller {
 }
 
 fn with_roles(brokers: Vec<Broker>) -> Vec<Broker> {
-    let has_roles =
-        |broker: &Broker| broker.status().cluster_feature_level >= AdminRole::FEATURE_LEVEL;
-    eventually("the feature level is raised", || brokers.iter().all(has_roles));
+    brokers.iter().for_each(|broker| broker.until_feature_level(AdminRole::FEATURE_LEVEL.into()));
     brokers
 }
 

@@ -1,8 +1,8 @@
 //! Restoring a backup into a new cluster, and safe rejection of invalid backups.
 
 use std::path::Path;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex};
 
 use broker_admin_api::{BrokerState, ErrorBody, Reason, Restored, Role, path};
 use broker_core::state::shard_of;
@@ -12,20 +12,12 @@ use serde_json::{Value, json};
 use test_servers::Pki;
 
 use crate::support::broker::Broker;
-use crate::support::client::{
-    CONNACK, Client, DISCONNECT, PUBCOMP, PUBLISH, PUBREC, PUBREL, connect, packet,
-};
-use crate::support::durable::{self, Places, Publisher, until_flows};
+use crate::support::client::{Client, DISCONNECT, PUBCOMP, PUBLISH, PUBREC, PUBREL, packet};
+use crate::support::durable::{self, Publisher, until_flows};
 use crate::support::eventually;
 use crate::support::process::PROGRAM;
 
 const FOREIGN_ALLOWED: &str = "/v1/cluster/restore?allow_foreign=true";
-
-fn backup(broker: &Broker) -> Vec<u8> {
-    let (code, backup) = broker.call_bytes("GET", path::BACKUP, b"");
-    assert_eq!(code, 200, "{}", String::from_utf8_lossy(&backup));
-    backup
-}
 
 fn refused(broker: &Broker, path: &str, backup: &[u8]) -> ErrorBody {
     let (code, answer) = broker.call_bytes("POST", path, backup);
@@ -41,23 +33,10 @@ pub(super) fn restored(broker: &Broker, path: &str, backup: &[u8]) -> Restored {
     serde_json::from_slice(&answer).unwrap()
 }
 
-/// A client with a persistent session, and its Session Present flag.
-fn durable(broker: &Broker) -> (Client, bool) {
-    enter(broker, "away")
-}
-
-pub(super) fn enter(broker: &Broker, client_id: &str) -> (Client, bool) {
-    let mut client = Client::plain(broker.process.listener("plain"));
-    client.send(&connect(client_id, Some("pump"), b"secret", false));
-    let connack = client.expect(CONNACK).body;
-    assert_eq!(connack[1], 0, "{connack:?}");
-    (client, connack[0] == 1)
-}
-
 /// A broker with a user, a retained message, and a session with a queued message.
 fn full() -> Broker {
     let broker = Broker::founded();
-    let (mut away, _) = durable(&broker);
+    let (mut away, _) = broker.durable("away");
     away.subscribe("news", 1);
     drop(away);
     let mut publisher = broker.plain("publisher");
@@ -72,7 +51,7 @@ fn has_all(broker: &Broker) {
     let mut reader = eventually("clients are let in", || broker.try_log_in("reader", "pump"));
     reader.subscribe("kept", 0);
     assert_eq!(reader.message().1, b"for ever");
-    let (mut away, was_there) = durable(broker);
+    let (mut away, was_there) = broker.durable("away");
     assert!(was_there, "the session");
     assert_eq!(away.acknowledged_message(), b"hello");
     assert_eq!(reader.publish_acknowledged("news", b"later"), 0);
@@ -88,7 +67,7 @@ fn a_cluster_bootstrapped_from_a_backup_has_and_persists_all_its_data() {
     };
     let _sensor = before.plain("sensor");
     eventually("the sensor is registered", || is_registered(&before, true));
-    let backup = backup(&before);
+    let backup = before.backup();
     let applied = before.status().raft.last_applied_index.unwrap();
     drop(before);
     let mut broker = Broker::start();
@@ -117,25 +96,25 @@ fn publish_unreleased(client: &mut Client, topic: &[u8; 4], packet_id: u8) {
 #[test]
 fn packet_identifiers_from_before_a_restore_do_not_make_new_messages_duplicates() {
     let before = Broker::founded();
-    let mut subscribers = ["tolerant", "strict"].map(|id| enter(&before, id).0);
+    let mut subscribers = ["tolerant", "strict"].map(|id| before.durable(id).0);
     subscribers.iter_mut().for_each(|client| client.subscribe("news", 2));
-    publish_unreleased(&mut enter(&before, "till").0, b"news", 1);
+    publish_unreleased(&mut before.durable("till").0, b"news", 1);
     for client in &mut subscribers {
         client.expect(PUBLISH);
         client.send(&packet(PUBREC << 4, &[0, 1]));
         client.expect(PUBREL);
     }
     let mut broker = Broker::start();
-    restored(&broker, path::RESTORE, &backup(&before));
+    restored(&broker, path::RESTORE, &before.backup());
     eventually("clients are let in", || broker.try_log_in("probe", "pump"));
-    let _connected = enter(&broker, "tolerant");
-    publish_unreleased(&mut enter(&broker, "till").0, b"news", 1);
+    let _connected = broker.durable("tolerant");
+    publish_unreleased(&mut broker.durable("till").0, b"news", 1);
     broker.process.kill();
     broker.restart();
     eventually("it serves again", || broker.status().state == BrokerState::Serving);
-    let (mut till, _) = enter(&broker, "till");
+    let (mut till, _) = broker.durable("till");
     let resume = |client_id| {
-        let (mut client, _) = enter(&broker, client_id);
+        let (mut client, _) = broker.durable(client_id);
         assert_eq!(client.expect(PUBREL).body[..2], [0, 1]);
         client
     };
@@ -163,21 +142,17 @@ fn a_backup_taken_during_publishing_is_consistent_across_all_sessions() {
     assert!(shards[0] != shards[1] && shards[1] != shards[2], "they are in several shards");
     let before = Broker::founded();
     for client_id in sessions {
-        enter(&before, client_id).0.subscribe("news", 1);
+        before.durable(client_id).0.subscribe("news", 1);
     }
     let stop = Arc::<AtomicBool>::default();
-    let role = durable::Role {
-        client_id: "publisher",
-        username: Some("pump"),
-        places: Places::new(Mutex::new(vec![before.process.listener("plain")])),
-        stop: Arc::clone(&stop),
-    };
+    let places = vec![before.process.listener("plain")];
+    let role = durable::Role::new("publisher", Some("pump"), places, &stop);
     let publisher = Publisher::start(role, "news", 1);
     let come = || publisher.acknowledged.load(Ordering::Relaxed);
     eventually("messages come", || come() > 100);
     let backups: Vec<Vec<u8>> = (0..4)
         .map(|_| {
-            let backup = backup(&before);
+            let backup = before.backup();
             until_flows(&[&publisher.acknowledged]);
             backup
         })
@@ -201,7 +176,7 @@ fn a_backup_taken_during_publishing_is_consistent_across_all_sessions() {
 
 /// Counts a session's messages, which must be numbered consecutively.
 fn last_of(broker: &Broker, client_id: &str) -> u64 {
-    let (mut client, was_there) = enter(broker, client_id);
+    let (mut client, was_there) = broker.durable(client_id);
     assert!(was_there, "the session");
     for last in 0.. {
         let payload = client.acknowledged_message();
@@ -219,7 +194,7 @@ fn a_backup_from_a_learner_is_the_same_and_bootstraps_a_cluster_that_grows() {
     brokers[0].plain("publisher").publish_acknowledged("news", b"x");
     let applied = |broker: &Broker| broker.status().raft.last_applied_index;
     eventually("the learner has all", || applied(&brokers[3]) == applied(&brokers[0]));
-    let backup = backup(&brokers[3]);
+    let backup = brokers[3].backup();
     let revision = brokers[0].status().policy.applied_revision;
     drop(brokers);
     let next = Broker::cluster_founded_by(3, |first| {
@@ -234,7 +209,7 @@ fn a_backup_from_a_learner_is_the_same_and_bootstraps_a_cluster_that_grows() {
 
 #[test]
 fn an_unrestorable_backup_is_refused_and_the_broker_stays_empty() {
-    let whole = backup(&full());
+    let whole = full().backup();
     let empty = Broker::start();
     let cut = &whole[..whole.len() - 40];
     let mut flipped = whole.clone();
@@ -267,7 +242,7 @@ fn an_unrestorable_backup_is_refused_and_the_broker_stays_empty() {
 
 #[test]
 fn a_backup_of_another_cluster_is_restored_only_on_explicit_request() {
-    let backup = backup(&full());
+    let backup = full().backup();
     let dir = tempfile::tempdir().unwrap();
     let pki = Pki::new(dir.path(), 1);
     let other = Broker::stranger(Path::new(PROGRAM), dir, pki, 0, "01KANOTHER", &[]);
@@ -296,7 +271,7 @@ fn refused_get(broker: &Broker) -> ErrorBody {
 
 #[test]
 fn status_requests_never_block_a_restore() {
-    let backup = backup(&full());
+    let backup = full().backup();
     // A request rarely coincides with the installation of the state.
     for _ in 0..60 {
         let broker = Broker::start();
@@ -320,13 +295,9 @@ fn set_rule(broker: &Broker, before: &Policy, action: &Value) -> Policy {
     let sql = r#"SELECT * FROM "in""#;
     let spec = json!({"name": "r", "sql": sql, "ordered": true, "actions": [action]});
     let record = Record::of(&RuleRecord(serde_json::from_value(spec).unwrap())).unwrap();
-    let change = before.change(vec![record], Vec::new()).unwrap();
-    let body = serde_json::to_string(&change).unwrap();
-    eventually("the rule is set", || {
-        broker.call("POST", path::POLICY_CHANGES, &body);
-        broker.status().policy.applied_revision == change.to.to_string()
-    });
-    before.apply(&change).unwrap()
+    let after = broker.upsert(before, vec![record]);
+    broker.until_enforced(&after.revision().to_string());
+    after
 }
 
 #[test]
@@ -336,13 +307,13 @@ fn the_queue_of_a_rule_outlives_a_restore_and_reaches_brokers_that_join() {
         eventually("the messages wait", || queue().filter(|queue| queue.messages == count));
     };
     let before = Broker::founded();
-    eventually("the level rises", || before.status().cluster_feature_level >= 5);
+    before.until_feature_level(5);
     let policy = crate::support::node::policy(&["pump"]);
     let policy = set_rule(&before, &policy, &json!({"sink": {"name": "missing"}}));
     has_queued(&before, 0);
     let mut pump = before.plain("pump");
     (0..40).for_each(|n| assert_eq!(pump.publish_acknowledged("in", &[n]), 0));
-    let backup = backup(&before);
+    let backup = before.backup();
     drop(before);
     let next = Broker::cluster_founded_by(3, |first| drop(restored(first, path::RESTORE, &backup)));
     next.iter().for_each(|broker| has_queued(broker, 40));

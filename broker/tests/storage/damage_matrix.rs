@@ -8,10 +8,11 @@ use std::path::{Path, PathBuf};
 use broker_admin_api::latest::BrokerStatus;
 use broker_admin_api::{RepairState, Role, path};
 use mqtt_client::Options;
-use serde_json::{Value, json};
+use serde_json::json;
 
 use super::failed_sync::program;
 use crate::streams::rig::{DURABLE, Listening, ROOMY, Reader, cluster, publish, single, table};
+use crate::support::admin::{until_erased, with_role};
 use crate::support::broker::Broker;
 use crate::support::eventually;
 
@@ -94,12 +95,8 @@ fn kinds(directory: &Path) -> BTreeMap<PathBuf, BTreeSet<PathBuf>> {
 /// Erases an unknown user, which makes every broker write a snapshot.
 pub(super) fn erase(directory: &Path, call: impl Fn(&str, &str) -> (u16, String)) {
     let snapshot = || fs::read(directory.join("snapshots/0.snapshot")).ok();
-    let (before, mut request) = (snapshot(), json!({"username": "nobody", "topics": []}));
-    eventually("the erasure is complete", || {
-        let (code, page) = call(path::PERSON_FORGET, &request.to_string());
-        request["after"] = serde_json::from_str::<Value>(&page).unwrap()["next"].take();
-        code == 200 && request["after"].is_null()
-    });
+    let before = snapshot();
+    until_erased(json!({"username": "nobody", "topics": []}), call);
     eventually("a snapshot is written", || snapshot() != before);
 }
 
@@ -113,12 +110,6 @@ fn stored(broker: &impl Listening, last: u64) -> [BTreeSet<u64>; 2] {
     publish(broker, "plant/a", last..last + 1);
     [Reader::of(broker, "reader", "$stream/plant/@first/#"), queue(broker)].map(|mut reader| {
         std::iter::repeat_with(|| reader.read().number).take_while(|it| *it != last).collect()
-    })
-}
-
-pub(super) fn with_role(brokers: &[Broker], role: Role) -> usize {
-    eventually("a broker has the role", || {
-        brokers.iter().position(|it| it.status().raft.role == role)
     })
 }
 

@@ -6,10 +6,11 @@ use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 
 use broker_admin_api::{RepairState, path};
-use serde_json::{Value, json};
+use serde_json::json;
 
 use super::failed_sync::program;
 use super::queues_on_disk::backend;
+use crate::support::admin::until_erased;
 use crate::support::broker::Broker;
 use crate::support::client::publish_qos1;
 use crate::support::eventually;
@@ -50,12 +51,8 @@ fn fill_through(brokers: &[Broker], filter: &str) {
     for number in 1..=COUNT {
         eventually("it is kept", || publisher.publish_acknowledged("kept", &payload(number)) == 0);
     }
-    let mut request = json!({"username": "nobody"});
-    eventually("an erasure causes a snapshot", || {
-        let (code, page) = brokers[0].call("POST", path::PERSON_FORGET, &request.to_string());
-        request["after"] = serde_json::from_str::<Value>(&page).unwrap()["next"].take();
-        code == 200 && request["after"].is_null()
-    });
+    // An erasure causes a snapshot.
+    until_erased(json!({"username": "nobody"}), |path, body| brokers[0].call("POST", path, body));
     brokers.iter().for_each(|broker| drop(broker.process.log("snapshot written")));
 }
 

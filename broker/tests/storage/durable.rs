@@ -8,13 +8,10 @@ use mqtt_client::{Options, ProtocolVersion, Session};
 
 /// Connects a client with a persistent session.
 fn connect(broker: &Standalone, client_id: &str) -> Client {
-    let mut client = Client::plain(broker.address);
     let options = Options::new(client_id).session(Session::Resumed { seconds: 3600 });
     let mut connect = Vec::new();
     options.encode(ProtocolVersion::V5, &mut connect).unwrap();
-    client.send(&connect);
-    assert_eq!(client.receive().unwrap().body[1], 0);
-    client
+    Client::accepted(broker.address, &connect)
 }
 
 #[test]

@@ -3,7 +3,7 @@
 use broker_admin_api::{Role, TransferRequest, path};
 
 use crate::support::broker::Broker;
-use crate::support::client::{CONNACK, Client, connect};
+use crate::support::client::{Client, connect};
 use crate::support::disk::SmallDisk;
 use crate::support::eventually;
 use crate::support::metrics::number;
@@ -19,9 +19,7 @@ fn a_full_disk_refuses_only_durable_writes_until_space_is_freed() {
     durable.subscribe("kept", 1);
     durable.ping();
     drop(durable);
-    let mut live = Client::plain(broker.address);
-    live.send(&connect("live", None, b"", true));
-    live.expect(CONNACK);
+    let mut live = Client::accepted(broker.address, &connect("live", None, b"", true));
     live.subscribe("live", 0);
     let mut publisher = broker.resume("publisher");
     let mut kept = Vec::new();
@@ -82,9 +80,7 @@ fn a_leader_with_a_full_disk_transfers_leadership_and_the_others_keep_acknowledg
         }
         (ordinal == 0).then_some(())
     });
-    let mut durable = Client::plain(brokers[1].process.listener("plain"));
-    durable.send(&connect("durable", Some("pump"), b"secret", false));
-    durable.expect(CONNACK);
+    let (mut durable, _) = brokers[1].durable("durable");
     durable.subscribe("kept", 1);
 
     disk.fill();

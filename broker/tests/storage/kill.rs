@@ -3,11 +3,10 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-use crate::support::client::{
-    Client, PUBACK, PUBLISH, connect, connect_with, delayed_will, publish_qos1,
-};
-use crate::support::durable::{Publisher, Subscriber, check_load};
+use crate::support::client::{Client, PUBLISH, connect, connect_with, delayed_will};
+use crate::support::durable::Publisher;
 use crate::support::eventually;
+use crate::support::load::Load;
 use crate::support::metrics::number;
 use crate::support::standalone::Standalone;
 use mqtt_client::{Message, Options, QoS, Session};
@@ -22,29 +21,20 @@ const BETWEEN_MAX: u64 = 100;
 fn a_broker_killed_a_hundred_times_under_load_loses_nothing_that_it_acknowledged() {
     let mut broker = Standalone::new("durability = \"local\"");
     broker.start();
-    let (stop_subscriber, stop) = (Arc::<AtomicBool>::default(), Arc::<AtomicBool>::default());
-    let subscriber = Subscriber::start(broker.role("subscriber", &stop_subscriber), "load/#");
-    let publishers = [1, 2].map(|qos| {
-        let (client_id, topic) = [("one", "load/1"), ("two", "load/2")][usize::from(qos) - 1];
-        Publisher::start(broker.role(client_id, &stop), topic, qos)
-    });
-    let counts = publishers.each_ref().map(|publisher| Arc::clone(&publisher.acknowledged));
-    let count = || counts.each_ref().map(|count| count.load(Ordering::Relaxed));
+    let load = Load::anonymous(broker.address, ["load/1", "load/2"]);
     for kill in 0..KILLS {
-        let before = count();
+        let before = load.acknowledged();
         let more = 1 + kill * 37 % BETWEEN_MAX;
         // Of both kinds.
         eventually("messages are acknowledged", || {
-            let now = count();
+            let now = load.acknowledged();
             (0..2).all(|kind| now[kind] >= before[kind] + more)
         });
         broker.kill();
         broker.start();
     }
-    stop.store(true, Ordering::Relaxed);
-    let last = publishers.map(Publisher::finish);
-    assert!(check_load(subscriber, &stop_subscriber, last) >= KILLS / 2, "it was really cut off");
-    eprintln!("{KILLS} kills, {last:?} messages acknowledged, none lost");
+    let (_, resumed) = load.finish();
+    assert!(resumed >= KILLS / 2, "it was really cut off");
 }
 
 #[test]
@@ -136,8 +126,7 @@ fn a_killed_broker_has_its_delayed_wills_its_retained_messages_and_its_expiring_
     let (_short, _) = enter(&broker, &connect_with_will("short", 1, None));
     let (mut publisher, _) = enter(&broker, &connect("publisher", None, b"", true));
     for number in 0..50 {
-        publisher.send(&publish_qos1(&format!("kept/{number}"), b"kept", true));
-        publisher.expect(PUBACK);
+        publisher.publish_retained(&format!("kept/{number}"), b"kept");
     }
     broker.kill();
     broker.start();

@@ -2,15 +2,14 @@
 
 use std::fs;
 
-use broker_admin_api::{RepairState, Role, path};
+use broker_admin_api::{RepairState, Role};
 use mqtt_client::{Options, Session};
-use serde_json::{Value, json};
+use serde_json::json;
 
-use super::damage_matrix::{
-    Damage, Files, erase, paths, queue, read_all, roll_back, until_healed, with_role,
-};
+use super::damage_matrix::{Damage, Files, erase, paths, queue, read_all, roll_back, until_healed};
 use super::queues_on_disk::backend;
-use crate::streams::rig::{ROOMY, Reader, cluster, publish, table};
+use crate::streams::rig::{ROOMY, cluster, publish, replay, table};
+use crate::support::admin::{until_erased, with_role};
 use crate::support::broker::Broker;
 use crate::support::client::{CONNACK, Client, connect_with, packet};
 use crate::support::disk::SmallDisk;
@@ -18,10 +17,6 @@ use crate::support::eventually;
 use crate::support::node::policy;
 
 pub(super) const COPIES: &str = "queues/entries";
-
-fn replay(broker: &Broker) -> Reader {
-    Reader::of(broker, "reader", "$stream/plant/@first/#")
-}
 
 fn damage_log(broker: &mut Broker, damage: Damage) {
     broker.process.kill();
@@ -258,7 +253,7 @@ fn the_only_voter_keeps_a_session_that_a_damaged_disconnect_entry_extended() {
     broker.process.kill();
     lose_entry_with(&broker, encoded);
     broker.restart();
-    let (mut client, _) = super::backup::enter(&broker, "sleeper");
+    let (mut client, _) = broker.durable("sleeper");
     assert!(client.acknowledged_message().starts_with(b"70 "));
     let repairs = broker.status().health.repairs;
     assert!(repairs.iter().all(|it| it.state == RepairState::Repaired), "{repairs:?}");
@@ -298,12 +293,8 @@ fn the_only_voter_repairs_a_log_without_space_for_a_second_copy_even_if_interrup
 fn a_lost_entry_does_not_undo_a_completed_erasure() {
     let mut broker = cluster(1, &table("plant", ROOMY)).remove(0);
     (70..73).for_each(|it| publish(&broker, &format!("plant/{it}"), it..it + 1));
-    let mut request = json!({"username": "ann", "topics": ["plant/71"]});
-    eventually("the erasure is complete", || {
-        let (code, page) = broker.call("POST", path::PERSON_FORGET, &request.to_string());
-        request["after"] = serde_json::from_str::<Value>(&page).unwrap()["next"].take();
-        code == 200 && request["after"].is_null()
-    });
+    let request = json!({"username": "ann", "topics": ["plant/71"]});
+    until_erased(request, |path, body| broker.call("POST", path, body));
     broker.process.kill();
     lose_entry_with(&broker, "70    ");
     broker.restart();

@@ -3,7 +3,6 @@
 
 use std::fs;
 
-use super::backup::enter;
 use super::lost_entries::{COPIES, find, lose_entry_with};
 use super::recovery::recover;
 use crate::support::broker::Broker;
@@ -12,7 +11,7 @@ use crate::support::eventually;
 
 fn subscribe(broker: &Broker) -> Client {
     broker.until_feature_level(9);
-    let (mut subscriber, _) = enter(broker, "subscriber");
+    let (mut subscriber, _) = broker.durable("subscriber");
     subscriber.subscribe("news/#", 2);
     subscriber
 }
@@ -37,7 +36,7 @@ fn deliver_without_release(broker: &Broker, subscriber: &mut Client) {
 
 fn assert_released_before_reuse(broker: &Broker) {
     publish(broker, "new");
-    let (mut subscriber, is_resumed) = enter(broker, "subscriber");
+    let (mut subscriber, is_resumed) = broker.durable("subscriber");
     assert!(is_resumed);
     assert_eq!(subscriber.expect(PUBREL).body[..2], [0, 1]);
     subscriber.send(&packet(PUBCOMP << 4, &[0, 1]));

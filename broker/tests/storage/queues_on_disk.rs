@@ -5,7 +5,7 @@ use std::ffi::OsString;
 use std::fs;
 
 use crate::support::broker::Broker;
-use crate::support::client::{Client, PUBACK, connect, publish_qos1};
+use crate::support::client::{Client, publish_qos1};
 use crate::support::eventually;
 use crate::support::metrics::number;
 use crate::support::standalone::Standalone;
@@ -33,8 +33,7 @@ fn fill(publisher: &mut Client, messages: std::ops::Range<usize>) {
             publisher.send(&publish_qos1(&topic, &payload(session, message), false));
         }
         for _ in 0..SESSIONS {
-            let acknowledgement = publisher.expect(PUBACK);
-            assert_eq!(acknowledgement.body.get(2).copied().unwrap_or(0), 0);
+            assert_eq!(publisher.puback_reason(), 0);
         }
     }
 }
@@ -113,11 +112,7 @@ fn segments(broker: &Broker) -> BTreeSet<OsString> {
 }
 
 pub(super) fn backend(broker: &Broker) -> Client {
-    eventually("the backend is let in", || {
-        let mut client = Client::plain(broker.process.listener("plain"));
-        client.send(&connect("backend", Some("pump"), b"secret", false));
-        client.receive().filter(|connack| connack.body[1] == 0).map(|_| client)
-    })
+    broker.resume("backend").0
 }
 
 #[test]

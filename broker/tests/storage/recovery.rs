@@ -6,14 +6,14 @@ use anyhow::ensure;
 use broker_admin_api::{Recovery, Role, path};
 use serde_json::json;
 
-use super::backup::{enter, restored};
+use super::backup::restored;
 use crate::support::broker::Broker;
 use crate::support::eventually;
 
 /// Three voters, the leader first, and an offline session that subscribes to `news`.
 fn cluster() -> Vec<Broker> {
     let mut brokers = Broker::cluster(3);
-    enter(&brokers[0], "away").0.subscribe("news", 1);
+    brokers[0].durable("away").0.subscribe("news", 1);
     brokers.sort_by_cached_key(|broker| broker.status().raft.role != Role::Leader);
     brokers
 }
@@ -26,7 +26,7 @@ fn publish(broker: &Broker, payload: &str) {
 /// The session's messages.
 fn queue(broker: &Broker) -> Vec<String> {
     publish(broker, "end");
-    let (mut client, _) = enter(broker, "away");
+    let (mut client, _) = broker.durable("away");
     let all = std::iter::repeat_with(|| String::from_utf8(client.acknowledged_message()).unwrap());
     all.take_while(|payload| payload != "end").collect()
 }
@@ -165,7 +165,7 @@ fn damaged_voters_are_recovered_from_the_longest_intact_log() {
 #[test]
 fn a_running_learner_can_be_the_survivor() {
     let mut brokers = Broker::cluster_with_voters(2, 1);
-    enter(&brokers[1], "away").0.subscribe("news", 1);
+    brokers[1].durable("away").0.subscribe("news", 1);
     brokers[0].process.kill();
     recover(&brokers[1], 0);
     publish(&brokers[1], "after");

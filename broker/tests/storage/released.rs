@@ -14,7 +14,7 @@ use test_kit::guest::hook;
 
 use crate::console::ask;
 use crate::support::broker::Broker;
-use crate::support::client::{CONNACK, Client, PUBACK, connect_with, delayed_will, publish_qos1};
+use crate::support::client::{CONNACK, Client, connect_with, delayed_will};
 use crate::support::eventually;
 use crate::support::node::policy;
 
@@ -72,8 +72,7 @@ fn log_in(broker: &Broker, options: Options<'_>) -> Client {
 }
 
 fn retain(client: &mut Client, topic: &str, payload: &[u8]) {
-    client.send(&publish_qos1(topic, payload, true));
-    assert!(client.expect(PUBACK).body.get(2).is_none_or(|code| *code < 0x80));
+    assert!(client.publish_retained(topic, payload) < 0x80);
 }
 
 /// Returns a connection with a will, which must stay open until the broker is killed.

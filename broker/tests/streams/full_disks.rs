@@ -7,7 +7,7 @@ use mqtt_client::{InFlightMessages, Message, Options, Outcome, QoS, request};
 
 use super::rig::{DURABLE, Listening, Reader, add_streams, connect, single, table};
 use crate::support::broker::Broker;
-use crate::support::client::{CONNACK, Client, connect_with, delayed_will};
+use crate::support::client::{Client, connect_with, delayed_will};
 use crate::support::disk::SmallDisk;
 use crate::support::eventually;
 use crate::support::metrics::number;
@@ -32,16 +32,13 @@ fn with_will(broker: &impl Listening, topic: &str) -> Option<Client> {
     let ((address, user), payload) = (broker.listener(), vec![b'0'; 50_000]);
     let will = delayed_will(Message::new(topic, &payload, QoS::AtLeastOnce), 0);
     let options = Options::new("device").login(user, user.map(|_| &b"secret"[..]));
-    let mut client = Client::try_plain(address).ok()?;
-    client.try_send(&connect_with(options.will(will))).ok()?;
-    client.receive().is_some_and(|it| it.kind() == CONNACK && it.body[1] == 0).then_some(client)
+    Client::try_open_session(address, &connect_with(options.will(will))).map(|(client, _)| client)
 }
 
 fn lower_retention(broker: &Broker, before: &Policy) {
     let tables: toml::Table = table("plant", SMALL).parse().unwrap();
     let record = Record::of(&StreamRecord(tables["stream"][0].clone().try_into().unwrap()));
-    let change = before.change(vec![record.unwrap()], Vec::new()).unwrap();
-    broker.change_policy(before, &before.apply(&change).unwrap());
+    broker.upsert(before, vec![record.unwrap()]);
 }
 
 fn until_accepting(broker: &Broker) {

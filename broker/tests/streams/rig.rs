@@ -60,18 +60,11 @@ pub(crate) fn add_streams(brokers: &[Broker], tables: &str) -> Policy {
     let mut records: Vec<_> = specs.iter().map(|spec| record(spec).unwrap()).collect();
     for record in before.records().records() {
         if let Record::Role(mut role) = (**record).clone() {
-            role.acls.push(Acl {
-                acl_type: AclType::Replay,
-                topic: "#".into(),
-                priority: 0,
-                allow: true,
-                conditions: None,
-            });
+            role.acls.push(Acl::new(AclType::Replay, "#", true));
             records.push(Record::Role(role));
         }
     }
-    let after = before.apply(&before.change(records, Vec::new()).unwrap()).unwrap();
-    brokers[0].change_policy(&before, &after);
+    let after = brokers[0].upsert(&before, records);
     for broker in brokers {
         broker.until_enforced(&after.revision().to_string());
         eventually("the broker stores the streams", || {
@@ -113,6 +106,11 @@ pub(super) fn connect(broker: &impl Listening, options: Options<'_>) -> Link {
 /// Publishes the numbers with QoS 1 as the client `pump`, and waits for their acknowledgements.
 pub(crate) fn publish(broker: &impl Listening, topic: &str, numbers: Range<u64>) {
     send(&mut connect(broker, Options::new("pump")), topic, numbers).unwrap();
+}
+
+/// A reader of the stream `plant`, from its first message.
+pub(crate) fn replay(broker: &impl Listening) -> Reader {
+    Reader::of(broker, "reader", "$stream/plant/@first/#")
 }
 
 fn send(link: &mut Link, topic: &str, mut numbers: Range<u64>) -> Result<()> {

@@ -8,7 +8,7 @@ use broker_admin_api::path;
 use mqtt_client::Options;
 use serde_json::{Value, json};
 
-use super::rig::{DURABLE, Listening, ROOMY, Reader, add_streams, connect, publish, single, table};
+use super::rig::{DURABLE, ROOMY, Reader, add_streams, connect, publish, replay, single, table};
 use crate::rules::fixture::Single;
 use crate::support::broker::Broker;
 use crate::support::disk::SmallDisk;
@@ -33,10 +33,6 @@ fn fill(brokers: Vec<Broker>) -> Vec<Broker> {
     brokers
 }
 
-fn replay(broker: &impl Listening) -> Reader {
-    Reader::of(broker, "reader", "$stream/plant/@first/#")
-}
-
 fn segments(broker: &Broker) -> Vec<PathBuf> {
     let files = fs::read_dir(broker.raw.data_dir.join("segments")).unwrap();
     files.map(|file| file.unwrap().path()).collect()
@@ -55,15 +51,9 @@ fn damage(broker: &Broker, number: u64) -> PathBuf {
     file
 }
 
-fn backup(broker: &Broker) -> Vec<u8> {
-    let (code, backup) = broker.call_bytes("GET", path::BACKUP, b"");
-    assert_eq!(code, 200);
-    backup
-}
-
 /// Has a backup find damage. Afterwards the broker has a snapshot that lists segments.
 fn repair_by_backup(broker: &Broker) -> Vec<u8> {
-    let (file, backup) = (damage(broker, 300), backup(broker));
+    let (file, backup) = (damage(broker, 300), broker.backup());
     eventually("the damaged file is replaced", || !file.exists());
     backup
 }
@@ -178,7 +168,7 @@ fn readers_wait_for_an_offline_peer_and_skip_messages_that_no_broker_has() {
     let lost = "messages of a stream are lost: their file is damaged, and no other broker has them";
     assert_eq!(brokers[0].process.log(lost)["messages"], behind.number - first_lost);
     eventually("it is counted", || brokers[0].metric("stream_chunks_damaged") == 1);
-    backup(&brokers[0]);
+    brokers[0].backup();
 }
 
 #[test]
@@ -211,7 +201,7 @@ fn a_users_messages_are_exported_and_are_erased_on_every_broker() {
             !segments(broker).into_iter().flat_map(fs::read).any(has_hers)
         });
         replay(broker).expect(0..1_101);
-        assert!(!has_hers(backup(broker)));
+        assert!(!has_hers(broker.backup()));
     }
 }
 

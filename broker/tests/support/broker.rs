@@ -8,12 +8,12 @@ use broker_admin_api::{
     AddLearnerRequest, BootstrapRequest, BrokerState, ErrorBody, PromoteRequest, Reason, path,
 };
 use broker_config::{RawConfig, RawDiscovery, StaticPeer};
-use broker_policy::{Policy, PolicyChange, Record};
+use broker_policy::{Policy, PolicyChange};
 use rustls::ClientConfig;
 use test_kit::Launcher;
 use test_servers::{CLUSTER_ID, Pki};
 
-use super::client::{CONNACK, Client, connect};
+use super::client::{Client, connect};
 use super::eventually;
 use super::metrics::number_in;
 use super::node::policy;
@@ -260,22 +260,6 @@ impl Broker {
         self.until_enforced(&wanted.revision().to_string());
     }
 
-    /// Changes the policy from `before` to `wanted`, retrying while there is no leader.
-    pub(crate) fn change_policy(&self, before: &Policy, wanted: &Policy) {
-        let is_new = |record: &Record| {
-            before.records().get(&record.key()).is_none_or(|known| **known != *record)
-        };
-        let records = wanted.records().records().map(|record| (**record).clone());
-        let change = before.change(records.filter(is_new).collect(), Vec::new()).unwrap();
-        let body = serde_json::to_string(&change).unwrap();
-        let revision = wanted.revision().to_string();
-        eventually("the policy is changed", || {
-            let (code, _) = self.call("POST", path::POLICY_CHANGES, &body);
-            // A request that failed may still have been applied.
-            code == 200 || self.status().policy.applied_revision == revision
-        });
-    }
-
     pub(crate) fn until_enforced(&self, revision: &str) {
         eventually("the policy is enforced", || self.status().policy.enforced_revision == revision);
     }
@@ -286,10 +270,27 @@ impl Broker {
 
     /// A client on the plaintext listener, if the broker accepts it now.
     pub(crate) fn try_log_in(&self, client_id: &str, username: &str) -> Option<Client> {
-        let mut client = Client::try_plain(self.process.listener("plain")).ok()?;
-        client.try_send(&connect(client_id, Some(username), b"secret", true)).ok()?;
-        let answer = client.receive()?;
-        (answer.kind() == CONNACK && answer.body[1] == 0).then_some(client)
+        let connect = connect(client_id, Some(username), b"secret", true);
+        Client::try_open_session(self.process.listener("plain"), &connect).map(|(client, _)| client)
+    }
+
+    /// Connects as `pump` with a persistent session, which the broker must accept at once. Also
+    /// returns Session Present.
+    #[track_caller]
+    pub(crate) fn durable(&self, client_id: &str) -> (Client, bool) {
+        let connect = connect(client_id, Some("pump"), b"secret", false);
+        Client::open_session(self.process.listener("plain"), &connect)
+    }
+
+    /// The same, retrying until the broker accepts the client.
+    pub(crate) fn resume(&self, client_id: &str) -> (Client, bool) {
+        self.until_connected(&connect(client_id, Some("pump"), b"secret", false))
+    }
+
+    /// Sends this CONNECT to the plaintext listener until the broker accepts it.
+    pub(crate) fn until_connected(&self, connect: &[u8]) -> (Client, bool) {
+        let address = self.process.listener("plain");
+        eventually("the client is accepted", || Client::try_open_session(address, connect))
     }
 
     /// A client on the plaintext listener, logged in as `pump`. Retries during an election, and

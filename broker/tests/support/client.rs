@@ -75,6 +75,30 @@ impl Client {
         connect_tcp(address).map(Self::Plain)
     }
 
+    /// Sends this CONNECT, which the broker must accept. Also returns Session Present.
+    #[track_caller]
+    pub(crate) fn open_session(address: SocketAddr, connect: &[u8]) -> (Self, bool) {
+        let mut client = Self::plain(address);
+        client.send(connect);
+        let connack = client.expect(CONNACK).body;
+        assert_eq!(connack[1], 0, "{connack:?}");
+        (client, connack[0] == 1)
+    }
+
+    /// The same, but returns `None` if the broker is down or refuses the client.
+    pub(crate) fn try_open_session(address: SocketAddr, connect: &[u8]) -> Option<(Self, bool)> {
+        let mut client = Self::try_plain(address).ok()?;
+        client.try_send(connect).ok()?;
+        let answer = client.receive()?;
+        (answer.kind() == CONNACK && answer.body[1] == 0).then(|| (client, answer.body[0] == 1))
+    }
+
+    /// As [`Self::open_session`], without Session Present.
+    #[track_caller]
+    pub(crate) fn accepted(address: SocketAddr, connect: &[u8]) -> Self {
+        Self::open_session(address, connect).0
+    }
+
     /// Connects and completes the TLS handshake.
     pub(crate) fn try_secure(address: SocketAddr, config: &Arc<ClientConfig>) -> io::Result<Self> {
         Self::try_secure_over(connect_tcp(address)?, config)
@@ -226,9 +250,19 @@ impl Client {
     /// Publishes with QoS 1, and returns the PUBACK reason code.
     pub(crate) fn publish_acknowledged(&mut self, topic: &str, payload: &[u8]) -> u8 {
         self.send(&publish_qos1(topic, payload, false));
-        let acknowledgement = self.expect(PUBACK);
+        self.puback_reason()
+    }
+
+    /// The same with RETAIN.
+    pub(crate) fn publish_retained(&mut self, topic: &str, payload: &[u8]) -> u8 {
+        self.send(&publish_qos1(topic, payload, true));
+        self.puback_reason()
+    }
+
+    /// The reason code of the next packet, which must be a PUBACK.
+    pub(crate) fn puback_reason(&mut self) -> u8 {
         // Spec: MQTT 5.0 section 3.4.2.1: Success may be left out.
-        acknowledgement.body.get(2).copied().unwrap_or(0)
+        self.expect(PUBACK).body.get(2).copied().unwrap_or(0)
     }
 
     /// Acknowledges a QoS 1 PUBLISH, and returns its payload.

@@ -46,6 +46,16 @@ pub(crate) struct Role {
 }
 
 impl Role {
+    /// A client that tries these addresses in turn until `stop` is set.
+    pub(crate) fn new(
+        client_id: &'static str,
+        username: Option<&'static str>,
+        places: Vec<SocketAddr>,
+        stop: &Arc<AtomicBool>,
+    ) -> Self {
+        Self { client_id, username, places: Arc::new(Mutex::new(places)), stop: Arc::clone(stop) }
+    }
+
     /// Connects to any broker that accepts it. Returns `None` if stopped and `may_stop` is set.
     fn open(&self, may_stop: bool) -> Option<(Link, bool)> {
         let mut attempt = 0;

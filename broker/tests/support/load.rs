@@ -1,12 +1,10 @@
 //! Generates numbered messages between durable sessions, to check delivery.
 
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex};
 
-use super::durable::{
-    Places, Publisher, Role, Subscriber, check_complete, until_flows, until_received,
-};
+use super::durable::{Places, Publisher, Role, Subscriber, check_load, until_flows};
 
 /// A subscriber, a QoS 1 publisher and a QoS 2 publisher that survive broker failures.
 pub(crate) struct Load {
@@ -20,18 +18,33 @@ pub(crate) struct Load {
 impl Load {
     /// Starts the subscriber and the publishers, each with its ordered list of addresses.
     pub(crate) fn start(places: [Vec<SocketAddr>; 3]) -> Self {
-        let places = places.map(|places| Places::new(Mutex::new(places)));
-        let (stop, stop_subscriber) = (Arc::<AtomicBool>::default(), Arc::<AtomicBool>::default());
-        let role = |client_id, at: usize, stop: &Arc<AtomicBool>| {
-            let (places, stop) = (Arc::clone(&places[at]), Arc::clone(stop));
-            Role { client_id, username: Some("pump"), places, stop }
-        };
-        let subscriber = Subscriber::start(role("subscriber", 0, &stop_subscriber), "load/#");
-        let publishers = [
-            Publisher::start(role("one", 1, &stop), "load/1", 1),
-            Publisher::start(role("two", 2, &stop), "load/2", 2),
-        ];
+        Self::start_as(Some("pump"), places, ["load/1", "load/2"])
+    }
+
+    /// The same with anonymous clients of one broker, which must deliver `topics` as `load/1` and
+    /// `load/2`.
+    pub(crate) fn anonymous(address: SocketAddr, topics: [&'static str; 2]) -> Self {
+        Self::start_as(None, [address; 3].map(|address| vec![address]), topics)
+    }
+
+    fn start_as(
+        username: Option<&'static str>,
+        [first, second, third]: [Vec<SocketAddr>; 3],
+        topics: [&'static str; 2],
+    ) -> Self {
+        let (stop, stop_subscriber) = (Arc::default(), Arc::default());
+        let subscriber = Role::new("subscriber", username, first, &stop_subscriber);
+        let one = Role::new("one", username, second, &stop);
+        let two = Role::new("two", username, third, &stop);
+        let places = [&subscriber, &one, &two].map(|role| Arc::clone(&role.places));
+        let subscriber = Subscriber::start(subscriber, "load/#");
+        let publishers = [Publisher::start(one, topics[0], 1), Publisher::start(two, topics[1], 2)];
         Self { subscriber, publishers, places, stop, stop_subscriber }
+    }
+
+    /// The number of acknowledged messages of QoS 1 and of QoS 2.
+    pub(crate) fn acknowledged(&self) -> [u64; 2] {
+        self.publishers.each_ref().map(|publisher| publisher.acknowledged.load(Ordering::Relaxed))
     }
 
     /// Updates a broker's address.
@@ -48,16 +61,12 @@ impl Load {
     }
 
     /// Checks that all acknowledged messages arrived in order, and exactly once for QoS 2.
-    pub(crate) fn finish(self) {
+    /// Returns each publisher's last number, and how often the subscriber resumed its session.
+    pub(crate) fn finish(self) -> ([u64; 2], u64) {
         self.stop.store(true, Ordering::Relaxed);
         let last = self.publishers.map(Publisher::finish);
-        until_received(&self.subscriber.received, "load/1", last[0]);
-        until_received(&self.subscriber.received, "load/2", last[1]);
-        self.stop_subscriber.store(true, Ordering::Relaxed);
-        let received = self.subscriber.finish();
-        check_complete(&received["load/1"], last[0]);
-        check_complete(&received["load/2"], last[1]);
-        assert_eq!(received["load/2"].len() as u64, last[1], "QoS 2: once each");
+        let resumed = check_load(self.subscriber, &self.stop_subscriber, last);
         eprintln!("{last:?} messages acknowledged, none lost");
+        (last, resumed)
     }
 }

@@ -1,5 +1,6 @@
 //! Shared test fixtures: an in-process node, a broker process and clients.
 
+pub(crate) mod admin;
 pub(crate) mod broker;
 pub(crate) mod client;
 pub(crate) mod clock;
@@ -10,6 +11,8 @@ pub(crate) mod load;
 pub(crate) mod metrics;
 pub(crate) mod mosquitto;
 pub(crate) mod node;
+pub(crate) mod peer;
+pub(crate) mod policy;
 pub(crate) mod process;
 pub(crate) mod revocation_server;
 pub(crate) mod standalone;

@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 
 use test_kit::{Launcher, free_address};
 
-use super::client::{Client, PUBACK, publish_qos1};
+use super::client::{Client, publish_qos1};
 use super::process::binary;
 
 /// A directory of files and the broker that runs in it.
@@ -38,6 +38,12 @@ impl Mosquitto {
         self.start(&["-c", "m.conf"]);
     }
 
+    /// Writes `broker.toml`, and starts the broker with it.
+    pub(crate) fn start_with_toml(&mut self, text: &str) {
+        self.write("broker.toml", text);
+        self.start(&["run", "--config", "broker.toml"]);
+    }
+
     /// Starts the broker and waits until it listens.
     pub(crate) fn start(&mut self, arguments: &[&str]) {
         self.listen(arguments).unwrap();
@@ -57,5 +63,5 @@ impl Mosquitto {
 /// Publishes with QoS 1, and returns the PUBACK reason code.
 pub(crate) fn publish(client: &mut Client, topic: &str, is_retained: bool) -> u8 {
     client.send(&publish_qos1(topic, b"x", is_retained));
-    client.expect(PUBACK).body.get(2).copied().unwrap_or(0)
+    client.puback_reason()
 }

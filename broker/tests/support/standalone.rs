@@ -1,13 +1,13 @@
 //! A stand-alone broker that tests can kill and restart.
 
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
-use std::sync::{Arc, Mutex};
 
 use test_kit::{Launcher, free_address};
 
-use super::client::{CONNACK, Client, connect};
-use super::durable::{Places, Role};
+use super::client::{Client, connect};
+use super::durable::Role;
 use super::process::binary;
 
 /// A stand-alone broker that allows anonymous clients.
@@ -42,16 +42,14 @@ impl Standalone {
 
     /// Connects with a persistent session, retrying until accepted.
     pub(crate) fn resume(&self, client_id: &str) -> Client {
-        super::eventually("the broker lets a client in", || {
-            let mut client = Client::try_plain(self.address).ok()?;
-            client.try_send(&connect(client_id, None, b"", false)).ok()?;
-            let answer = client.receive()?;
-            (answer.kind() == CONNACK && answer.body[1] == 0).then_some(client)
+        let connect = connect(client_id, None, b"", false);
+        super::eventually("the client is accepted", || {
+            Client::try_open_session(self.address, &connect)
         })
+        .0
     }
 
     pub(crate) fn role(&self, client_id: &'static str, stop: &Arc<AtomicBool>) -> Role {
-        let places = Places::new(Mutex::new(vec![self.address]));
-        Role { client_id, username: None, places, stop: Arc::clone(stop) }
+        Role::new(client_id, None, vec![self.address], stop)
     }
 }

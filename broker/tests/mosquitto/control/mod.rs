@@ -83,13 +83,8 @@ impl Client {
 
 /// Deletes and creates a client in one message, and checks that its session has ended.
 fn replace_a_client(admin: &mut Client, address: SocketAddr) {
-    let has_session = || {
-        let mut device = Client::plain(address);
-        device.send(&connect("p", Some("ann"), b"secret", false));
-        let answer = device.expect(CONNACK).body;
-        assert_eq!(answer[1], 0);
-        answer[0] == 1
-    };
+    let has_session =
+        || Client::open_session(address, &connect("p", Some("ann"), b"secret", false)).1;
     admin.ok(CREATE_ANN);
     assert_eq!([has_session(), has_session()], [false, true]);
     let commands = [r#"deleteClient "username":"ann""#, CREATE_ANN]

@@ -1,9 +1,9 @@
 //! The real Mosquitto as the reference, and `mosquitto_ctrl` as the client.
 
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
+use std::process::Command;
 
-use test_kit::{Process, free_port};
+use test_kit::Launcher;
 
 use super::*;
 
@@ -21,29 +21,17 @@ const SETTINGS: &str = "setDefaultACLAccess subscribe allow; getDefaultACLAccess
     setAnonymousGroup h; getAnonymousGroup";
 
 /// Mosquitto with its plugin, on a copy of a broker's file.
-struct Reference {
-    _process: Process,
-    address: SocketAddr,
-}
-
-impl Reference {
-    fn start(broker: &Mosquitto) -> Self {
-        let (port, plugin) = (free_port(), plugin().unwrap());
-        std::fs::copy(broker.path("rights.json"), broker.path("copy.json")).unwrap();
-        let conf = format!(
-            "user root\nset_tcp_nodelay true\nlistener {port} 127.0.0.1\nplugin {}\n\
-             plugin_opt_config_file copy.json\n",
-            plugin.display()
-        );
-        broker.write("reference.conf", &conf);
-        let mut command = Command::new("mosquitto");
-        command.env("PATH", format!("{}:/usr/sbin", std::env::var("PATH").unwrap()));
-        command.args(["-c", "reference.conf"]).current_dir(&broker.directory).stderr(Stdio::null());
-        let mut process = Process::spawn(&mut command).unwrap();
-        let address = ([127, 0, 0, 1], port).into();
-        process.until_listening(address).unwrap();
-        Self { _process: process, address }
-    }
+fn reference(broker: &Mosquitto) -> Launcher {
+    let mut reference = Launcher::new(test_kit::program("mosquitto").unwrap());
+    std::fs::copy(broker.path("rights.json"), reference.path("copy.json")).unwrap();
+    let conf = format!(
+        "user root\nset_tcp_nodelay true\nlistener PORT 127.0.0.1\nplugin {}\n\
+         plugin_opt_config_file copy.json\n",
+        plugin().unwrap().display()
+    );
+    reference.write("m.conf", &conf);
+    reference.listen(&["-c", "m.conf"]).unwrap();
+    reference
 }
 
 fn plugin() -> Option<PathBuf> {
@@ -70,7 +58,7 @@ fn ctrl(address: SocketAddr, subcommand: &str) -> String {
     let port = address.port();
     let words = format!("-h 127.0.0.1 -p {port} -u admin -P secret dynsec {subcommand}");
     let output = Command::new("mosquitto_ctrl").args(words.split(' ')).output().unwrap();
-    String::from_utf8([output.stdout, output.stderr].concat()).unwrap()
+    test_kit::printed(&output)
 }
 
 /// Removes the fields that came with Mosquitto 2.1.
@@ -85,7 +73,7 @@ fn as_2_0(value: Value) -> Value {
     }
 }
 
-fn compare<'a>(broker: &Mosquitto, reference: &Reference, lines: impl Iterator<Item = &'a str>) {
+fn compare<'a>(broker: &Mosquitto, reference: &Launcher, lines: impl Iterator<Item = &'a str>) {
     let mut admins = [broker.address, reference.address].map(administrator);
     for line in lines {
         let [ours, theirs] = admins.each_mut().map(|admin| as_2_0(admin.ask(line)));
@@ -99,9 +87,9 @@ fn responses_match_mosquittos_and_mosquitto_can_load_the_written_file() {
     let conversation = include_str!("../../../control/src/conversation.txt").lines();
     let shared = conversation.take_while(|line| !line.is_empty()).filter(|l| !l.starts_with('#'));
     let lines = shared.map(|line| line.split_once(" => ").unwrap().0);
-    compare(&broker, &Reference::start(&broker), lines);
+    compare(&broker, &reference(&broker), lines);
 
-    let successor = Reference::start(&broker);
+    let successor = reference(&broker);
     let lines =
         ["listClients", "listGroups", "listRoles", "getAnonymousGroup", "getDefaultACLAccess"];
     let lines = lines.map(|name| format!(r#"{name} "verbose":true"#));
@@ -116,7 +104,7 @@ fn responses_match_mosquittos_and_mosquitto_can_load_the_written_file() {
 #[test]
 fn mosquitto_ctrl_prints_the_same_for_mosquitto_a_stand_alone_broker_and_a_cluster() {
     let Some(broker) = initialised() else { return };
-    let reference = Reference::start(&broker);
+    let reference = reference(&broker);
     let (_brokers, members) = cluster::cluster(3, &broker.path("rights.json"), true);
     for (subcommand, member) in SUBCOMMANDS.split("; ").zip(members.iter().cycle()) {
         let expected = ctrl(reference.address, subcommand);

@@ -8,7 +8,7 @@ use serde_json::json;
 use test_kit::free_port;
 
 use super::*;
-use crate::support::client::{PUBACK, connect_with_will, publish_qos1};
+use crate::support::client::connect_with_will;
 
 fn started(lines: &str) -> (Mosquitto, Client) {
     let mut broker = dir(lines);
@@ -102,8 +102,7 @@ fn commands_need_an_acl_and_reach_no_subscriber_and_responses_reach_all() {
     watcher.subscribe("$CONTROL/#", 0);
     let open = r#"setDefaultACLAccess "acls":[{"acltype":"publishClientSend","allow":true}]"#;
     for line in [CREATE_ANN, open] {
-        admin.send(&publish_qos1(DYNAMIC_SECURITY_TOPIC, &message(line), true));
-        assert_eq!(admin.expect(PUBACK).body.get(2).unwrap_or(&0), &0);
+        assert_eq!(admin.publish_retained(DYNAMIC_SECURITY_TOPIC, &message(line)), 0);
         assert_eq!(watcher.answer(), admin.answer());
     }
     let mut ann = log_in(broker.address, "ann", "secret");
@@ -261,12 +260,7 @@ fn commands_work_beside_a_password_file_and_an_acl_file() {
 fn a_subscription_is_dormant_while_a_command_denies_it() {
     let (broker, mut admin) = started("");
     admin.ok(CREATE_ANN);
-    let resume = || {
-        let mut ann = Client::plain(broker.address);
-        ann.send(&connect("a", Some("ann"), b"secret", false));
-        assert_eq!(ann.expect(CONNACK).body[1], 0);
-        ann
-    };
+    let resume = || Client::accepted(broker.address, &connect("a", Some("ann"), b"secret", false));
     resume().subscribe("a", 1);
     let acl = r#""rolename":"client","acltype":"subscribeLiteral","topic":"a""#;
     admin.ok(&format!(r#"addRoleACL {acl},"allow":false,"priority":9"#));

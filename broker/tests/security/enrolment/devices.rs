@@ -1,8 +1,7 @@
 //! Device enrolment, login and renewal, including rejections.
 
-use broker_admin_api::path;
 use broker_config::EnrolmentLimits;
-use broker_revocation::{Reason, Revocation, RevokeRequest, Revoked};
+use broker_revocation::{Reason, Revocation};
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject as _;
 use test_kit::Openssl;
@@ -132,12 +131,7 @@ fn an_expired_certificate_cannot_renew_and_does_not_block_token_enrolment() {
 /// Revokes a certificate by its serial number and issuer. The request does not name its key.
 fn revoke(site: &Site, file: &str) {
     let der = CertificateDer::from_pem_file(site.dir.path(file)).unwrap();
-    let certificates = vec![Revocation::of_certificate(&der, Reason::KeyCompromise).unwrap()];
-    let body = serde_json::json!(RevokeRequest { certificates, no_wait: false }).to_string();
-    eventually("the revocation is enforced", || {
-        let answer = site.broker.call("POST", path::REVOCATIONS, &body).1;
-        serde_json::from_str::<Revoked>(&answer).ok().filter(|revoked| revoked.enforced)
-    });
+    site.broker.revoke(vec![Revocation::of_certificate(&der, Reason::KeyCompromise).unwrap()]);
 }
 
 #[test]

@@ -11,12 +11,12 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 
 use broker_config::{CertificateSource, Enrolment, EnrolmentLimits, RawConfig, RawProvider};
-use broker_policy::{Acl, AclType, Group, Policy, Record, Role, RoleAssignment};
 use test_kit::Openssl;
 
 use crate::support::broker::Broker;
 use crate::support::client::Client;
 use crate::support::node::policy;
+use crate::support::policy::permissions;
 
 /// A token that is valid for any name.
 const TOKEN: &str = "0123456789abcdef-any";
@@ -119,17 +119,6 @@ struct Site {
     address: String,
 }
 
-/// The built-in user `pump`, and the group `pumps`, whose members have `pumps/%u/#`.
-fn permissions() -> Policy {
-    let acl = |acl_type| Acl::new(acl_type, "pumps/%u/#", true);
-    let role = Role { acls: AclType::ALL.map(acl).to_vec(), ..Role::new("pumps") };
-    let roles = vec![RoleAssignment::new("pumps")];
-    let group = Group { name: "pumps".into(), roles, ..Group::default() };
-    let own = policy(&["pump"]);
-    let own = own.records().records().map(|record| (**record).clone());
-    Policy::from_records(own.chain([Record::Role(role), Record::Group(group)])).unwrap()
-}
-
 impl Site {
     fn new() -> Option<Self> {
         Some(Self::with(Directory::new()?, |_| {}))
@@ -141,8 +130,8 @@ impl Site {
             change(raw);
         });
         let broker = brokers.remove(0);
-        broker.change_policy(&policy(&["pump"]), &permissions());
-        broker.until_enforced(&permissions().revision().to_string());
+        broker.change_policy(&policy(&["pump"]), &permissions(&["pump"]));
+        broker.until_enforced(&permissions(&["pump"]).revision().to_string());
         broker.until_feature_level(4);
         broker.process.listener("secure");
         std::fs::write(dir.path("server.crt"), broker.pki.root_pem()).unwrap();

@@ -57,7 +57,11 @@ impl Factory {
 }
 
 /// The client, or the reason code of its refusal. There is none if TLS refuses it.
-fn show(broker: &Broker, listener: &str, device: &Arc<ClientConfig>) -> Result<Client, Option<u8>> {
+pub(crate) fn show(
+    broker: &Broker,
+    listener: &str,
+    device: &Arc<ClientConfig>,
+) -> Result<Client, Option<u8>> {
     let mut client =
         Client::try_secure(broker.process.listener(listener), device).map_err(|_| None)?;
     client.try_send(&connect("", None, b"", true)).map_err(|_| None)?;
@@ -157,14 +161,7 @@ fn a_shared_ca_admits_only_keys_pinned_by_built_in_users() {
         valve.username = "valve".into();
         valve.certificates_since = Some(std::num::NonZeroU32::MAX);
         valve.pinned_key = Some(Digest::of(&key.subject_public_key_info()).into());
-        let others = permissions(&["pump"]);
-        let others = others.records().records().map(|record| (**record).clone());
-        let wanted = Policy::from_records(others.chain([Record::Client(valve.clone())])).unwrap();
-        let change = before.change(vec![Record::Client(valve)], Vec::new()).unwrap();
-        let body = serde_json::to_string(&change).unwrap();
-        assert_eq!(broker.call("POST", broker_admin_api::path::POLICY_CHANGES, &body).0, 200);
-        broker.until_enforced(&wanted.revision().to_string());
-        wanted
+        broker.edit_policy_once(before, vec![Record::Client(valve)], Vec::new())
     };
     let first = pin(&permissions(&["pump"]), &key);
     let valve = factory.device_with(&broker, "valve", &key);
@@ -231,9 +228,7 @@ fn the_aws_device_sdk_connects_with_each_kind_of_certificate_and_with_a_password
     let key = KeyPair::from_pem(&works.text("valve.key")).unwrap().subject_public_key_info();
     let mut valve = before.client("pump").unwrap().clone();
     (valve.username, valve.pinned_key) = ("valve".into(), Some(Digest::of(&key).into()));
-    let records = before.records().records().map(|record| (**record).clone());
-    let pinned = Policy::from_records(records.chain([Record::Client(valve)])).unwrap();
-    broker.change_policy(&before, &pinned);
+    let pinned = broker.upsert(&before, vec![Record::Client(valve)]);
     broker.until_enforced(&pinned.revision().to_string());
 
     let admitted = ["pump::", "pump:pump:", "ec::", "rsa::", "valve::", ":pump:secret"];

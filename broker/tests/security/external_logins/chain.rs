@@ -148,11 +148,8 @@ fn a_durable_session_and_its_will_keep_their_user_across_brokers() {
     let web = allowing_everyone();
     let brokers = cluster(2, &[tokens(TokenFrom::Password), service(web.url("/"), 60)]);
     let resume = |broker: &Broker, password: &str| {
-        let mut client = Client::plain(broker.process.listener("plain"));
-        client.send(&connect("device", Some("ann"), password.as_bytes(), false));
-        let answer = client.expect(CONNACK).body;
-        assert_eq!(answer[1], 0);
-        (client, answer[0] == 1)
+        let connect = connect("device", Some("ann"), password.as_bytes(), false);
+        Client::open_session(broker.process.listener("plain"), &connect)
     };
     let mut own = brokers[1].plain("own");
     own.subscribe("pumps/ann/gone", 0);

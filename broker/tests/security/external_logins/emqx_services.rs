@@ -82,10 +82,8 @@ fn may_subscribe(client: &mut Client, filter: &str) -> bool {
 }
 
 fn ann(broker: &Broker, options: Options<'_>) -> Client {
-    let mut client = Client::plain(broker.process.listener("plain"));
-    client.send(&connect_with(options.login(Some("ann"), Some(b"pw"))));
-    assert_eq!(client.expect(CONNACK).body[1], 0);
-    client
+    let connect = connect_with(options.login(Some("ann"), Some(b"pw")));
+    Client::accepted(broker.process.listener("plain"), &connect)
 }
 
 #[test]
@@ -177,10 +175,8 @@ fn without_an_acl_file_the_service_decides_about_publishes_and_a_resumed_stream(
     single.start();
     let connect = |client_id| {
         let options = Options::new(client_id).session(Session::Resumed { seconds: 3_600 });
-        let mut client = Client::plain(single.alone.address);
-        client.send(&connect_with(options.login(Some("ann"), Some(b"pw"))));
-        assert_eq!(client.expect(CONNACK).body[1], 0);
-        client
+        let connect = connect_with(options.login(Some("ann"), Some(b"pw")));
+        Client::accepted(single.alone.address, &connect)
     };
     let (mut sender, mut reader) = (connect("sender"), connect("reader"));
     assert!(!may_publish(&mut sender, "a/deny") && may_subscribe(&mut reader, "$stream/s/a/#"));

@@ -1,6 +1,6 @@
 //! Identity provider tests with real broker processes.
 
-mod certificates;
+pub(super) mod certificates;
 mod chain;
 mod databases;
 mod emqx_services;
@@ -8,12 +8,12 @@ mod restrictions;
 
 use broker_admin_api::path;
 use broker_config::RawProvider;
-use broker_policy::{Acl, AclType, Group, Policy, Record, Role, RoleAssignment};
 use serde_json::{Value, json};
 
 use crate::support::broker::Broker;
 use crate::support::client::{CONNACK, Client, DISCONNECT, connect};
 use crate::support::node::policy;
+use crate::support::policy::permissions;
 
 /// An identity provider named `outside`, with no kind set.
 fn source(cache_seconds: u32) -> RawProvider {
@@ -23,20 +23,6 @@ fn source(cache_seconds: u32) -> RawProvider {
         timeout_milliseconds: Some(60_000),
         ..RawProvider::default()
     }
-}
-
-/// These built-in users, and the group `pumps`, whose members have `pumps/%u/#`.
-fn permissions(own_users: &[&str]) -> Policy {
-    let acl = |acl_type| Acl::new(acl_type, "pumps/%u/#", true);
-    let role = Role { acls: AclType::ALL.map(acl).to_vec(), ..Role::new("pumps") };
-    let group = Group {
-        name: "pumps".into(),
-        roles: vec![RoleAssignment::new("pumps")],
-        ..Group::default()
-    };
-    let own = policy(own_users);
-    let own = own.records().records().map(|record| (**record).clone());
-    Policy::from_records(own.chain([Record::Role(role), Record::Group(group)])).unwrap()
 }
 
 fn cluster(size: usize, sources: &[RawProvider]) -> Vec<Broker> {
@@ -77,7 +63,7 @@ fn log_in(broker: &Broker, name: &str, password: &str) -> Client {
     client
 }
 
-fn end_of(mut client: Client) -> u8 {
+pub(super) fn end_of(mut client: Client) -> u8 {
     client.expect(DISCONNECT).body[0]
 }
 

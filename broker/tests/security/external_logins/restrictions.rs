@@ -11,7 +11,7 @@ use crate::http::{Curl, check, listener};
 use crate::rules::fixture::Single;
 use crate::support::broker::Broker;
 use crate::support::client::{
-    CONNACK, Client, PUBACK, SUBACK, connect_with, delayed_will, publish_qos1, subscribe_to,
+    CONNACK, Client, SUBACK, connect_with, delayed_will, publish_qos1, subscribe_to,
 };
 use crate::support::eventually;
 
@@ -27,11 +27,8 @@ fn acl() -> Value {
 
 /// A stand-alone broker whose own policy allows everything.
 fn single(tables: &str) -> Single {
-    let mut single = Single::new("");
-    single.replace("[policy]", "[policy]\nallow_replay = true");
-    single.write(&format!("[[authentication]]\nname = 'staff'\njwt.secret = '{SECRET}'\n{tables}"));
-    single.start();
-    single
+    let provider = format!("[[authentication]]\nname = 'staff'\njwt.secret = '{SECRET}'\n");
+    crate::streams::rig::single(&(provider + tables))
 }
 
 fn token(acl: &Value) -> String {
@@ -39,15 +36,12 @@ fn token(acl: &Value) -> String {
 }
 
 fn ann(single: &Single, acl: &Value, options: Options<'_>) -> Client {
-    let mut client = Client::plain(single.alone.address);
-    client.send(&connect_with(options.login(Some("jwt"), Some(token(acl).as_bytes()))));
-    assert_eq!(client.expect(CONNACK).body[1], 0);
-    client
+    let connect = connect_with(options.login(Some("jwt"), Some(token(acl).as_bytes())));
+    Client::accepted(single.alone.address, &connect)
 }
 
 fn may_retain(client: &mut Client, topic: &str) -> bool {
-    client.send(&publish_qos1(topic, topic.as_bytes(), true));
-    client.expect(PUBACK).body.get(2) != Some(&0x87)
+    client.publish_retained(topic, topic.as_bytes()) != 0x87
 }
 
 #[test]

@@ -3,7 +3,6 @@
 mod lists;
 mod ocsp;
 
-use std::io::BufRead as _;
 use std::sync::Arc;
 
 use broker_admin_api::RevocationCheck;
@@ -11,8 +10,9 @@ use broker_config::{CertificateSource, RawProvider, RevocationChecks};
 use rustls::ClientConfig;
 use test_kit::Openssl;
 
+use super::external_logins::{certificates, end_of};
 use crate::support::broker::Broker;
-use crate::support::client::{Client, DISCONNECT, connect};
+use crate::support::client::Client;
 use crate::support::eventually;
 
 /// A broker with the CA as the identity provider `works`.
@@ -38,16 +38,7 @@ fn device(broker: &Broker, ca: &Openssl, name: &str) -> Arc<ClientConfig> {
 
 /// Returns the client if it is accepted.
 fn show(broker: &Broker, device: &Arc<ClientConfig>) -> Option<Client> {
-    let mut client = Client::try_secure(broker.process.listener("secure"), device).ok()?;
-    client.try_send(&connect("", None, b"", true)).ok()?;
-    if let Client::Secure(stream) = &mut client {
-        stream.fill_buf().ok()?;
-    }
-    (client.receive()?.body[1] == 0).then_some(client)
-}
-
-fn end_of(mut client: Client) -> u8 {
-    client.expect(DISCONNECT).body[0]
+    certificates::show(broker, "secure", device).ok()
 }
 
 /// Waits until the broker's only revocation check meets a condition.

@@ -4,10 +4,9 @@ use std::io::Write as _;
 use std::net::{SocketAddr, TcpStream};
 
 use broker_config::{Listener, Protocol};
-use rustls::pki_types::ServerName;
-use rustls::{ClientConnection, StreamOwned};
 use socket2::{Domain, Socket, Type};
 
+use super::storm::hello;
 use crate::support::client::{Client, connect_tcp};
 use crate::support::node::{Node, Options, address, listener};
 use crate::support::{DEADLINE, eventually};
@@ -22,13 +21,7 @@ fn the_other_has_a_share_of_its_own(node: &Node, connect: impl Fn(u8) -> TcpStre
     let all: Vec<TcpStream> = (0..CROWD).map(|_| 1).chain([2]).map(connect).collect();
     eventually("all are accepted", || node.admission.read().open == CROWD + 1);
     let hold = node.admission.pause_admission();
-    let hello = |mut tcp: TcpStream| {
-        let name = ServerName::try_from("localhost").unwrap();
-        let mut tls = ClientConnection::new(node.pki.device(), name).unwrap();
-        tls.write_tls(&mut tcp).unwrap();
-        Client::Secure(Box::new(StreamOwned::new(tls, tcp)))
-    };
-    let waiting: Vec<Client> = all.into_iter().map(hello).collect();
+    let waiting: Vec<Client> = all.into_iter().map(|tcp| hello(node, tcp)).collect();
     eventually("two addresses wait", || node.handshakes_waiting() > SHARE);
     assert_eq!(node.handshakes_waiting(), SHARE + 1);
     drop(hold);

@@ -22,7 +22,7 @@ fn accepted(node: &Node, count: u64) -> Vec<TcpStream> {
 }
 
 /// Sends the ClientHello.
-fn hello(node: &Node, mut tcp: TcpStream) -> Client {
+pub(super) fn hello(node: &Node, mut tcp: TcpStream) -> Client {
     let name = ServerName::try_from("localhost").unwrap();
     let mut tls = ClientConnection::new(node.pki.device(), name).unwrap();
     tls.write_tls(&mut tcp).unwrap();
