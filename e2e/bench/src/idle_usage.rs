@@ -22,11 +22,11 @@ pub struct IdleUsage {
 
 /// Counts of all threads since they began.
 #[derive(Clone, Copy, Debug, Default)]
-struct Threads {
+pub(crate) struct Threads {
     count: usize,
-    cpu: Duration,
+    pub(crate) cpu: Duration,
     /// Voluntary context switches, each of which is one wake-up.
-    wakes: u64,
+    pub(crate) wakes: u64,
 }
 
 /// Watches process `pid` for `length`.
@@ -34,9 +34,9 @@ struct Threads {
 /// # Errors
 /// No such process, one of another user, or no /proc.
 pub fn watch(pid: u32, length: Duration) -> Result<IdleUsage> {
-    let (began, before) = (Instant::now(), threads(pid)?);
+    let (began, before) = (Instant::now(), threads(&[pid])?);
     std::thread::sleep(length);
-    let (after, seconds) = (threads(pid)?, began.elapsed().as_secs_f64());
+    let (after, seconds) = (threads(&[pid])?, began.elapsed().as_secs_f64());
     let path = format!("/proc/{pid}/smaps_rollup");
     let memory = std::fs::read_to_string(&path).with_context(|| format!("cannot read {path}"))?;
     let bytes = |name: &str| {
@@ -52,20 +52,23 @@ pub fn watch(pid: u32, length: Duration) -> Result<IdleUsage> {
     })
 }
 
-fn threads(pid: u32) -> Result<Threads> {
-    let path = format!("/proc/{pid}/task");
+/// The totals over all threads of these processes.
+pub(crate) fn threads(pids: &[u32]) -> Result<Threads> {
     let mut sum = Threads::default();
-    for thread in std::fs::read_dir(&path).with_context(|| format!("cannot read {path}"))?.flatten()
-    {
-        // Skip threads that have exited meanwhile.
-        let read = |file: &str| std::fs::read_to_string(thread.path().join(file));
-        let (Ok(times), Ok(status)) = (read("schedstat"), read("status")) else { continue };
-        sum.count += 1;
-        sum.cpu += cpu(&times)
-            .context("schedstat has no CPU time: the kernel may lack scheduler statistics")?;
-        sum.wakes += wakes(&status).context("no voluntary_ctxt_switches in status")?;
+    for pid in pids {
+        let path = format!("/proc/{pid}/task");
+        let threads = std::fs::read_dir(&path).with_context(|| format!("cannot read {path}"))?;
+        for thread in threads.flatten() {
+            // Skip threads that have exited meanwhile.
+            let read = |file: &str| std::fs::read_to_string(thread.path().join(file));
+            let (Ok(times), Ok(status)) = (read("schedstat"), read("status")) else { continue };
+            sum.count += 1;
+            sum.cpu += cpu(&times)
+                .context("schedstat has no CPU time: the kernel may lack scheduler statistics")?;
+            sum.wakes += wakes(&status).context("no voluntary_ctxt_switches in status")?;
+        }
     }
-    ensure!(sum.count > 0, "{path} has no thread");
+    ensure!(sum.count > 0, "processes {pids:?} have no thread");
     Ok(sum)
 }
 

@@ -1,5 +1,6 @@
 //! Process resource usage from /proc (Linux only), and this process's open-file limit.
 
+use std::fs::{DirEntry, Metadata};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
@@ -10,6 +11,9 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 const LOOK: Duration = Duration::from_millis(250);
 /// A process is idle if it uses less CPU time between polls: 5% of a core.
 const QUIET: Duration = Duration::from_millis(12);
+
+/// The usual longest wait for a broker to become idle.
+pub(crate) const SETTLES_WITHIN: Duration = Duration::from_secs(20);
 
 /// File descriptors reserved for uses other than connections.
 pub(crate) const FILES_RESERVED: u64 = 256;
@@ -44,6 +48,15 @@ pub(crate) fn written_bytes(pid: u32) -> Result<u64> {
         std::fs::read_to_string(format!("/proc/{pid}/io")).context("cannot read /proc/PID/io")?;
     let bytes = text.lines().find_map(|line| line.strip_prefix("write_bytes: ")?.parse().ok());
     bytes.context("/proc/PID/io: no write_bytes")
+}
+
+/// The total `size` of the files below `dir`. A file that is deleted meanwhile counts as empty.
+pub(crate) fn bytes_below(dir: &Path, size: fn(&Metadata) -> u64) -> u64 {
+    let bytes = |entry: DirEntry| match entry.metadata() {
+        Ok(found) if found.is_dir() => bytes_below(&entry.path(), size),
+        found => found.map_or(0, |file| size(&file)),
+    };
+    std::fs::read_dir(dir).into_iter().flatten().flatten().map(bytes).sum()
 }
 
 /// The CPU time that the calling thread has used so far.
@@ -87,6 +100,15 @@ pub async fn settled(pid: u32, within: Duration) -> Result<Usage> {
         }
         before = now;
     }
+}
+
+/// The total CPU time of these processes, each read once it has [`settled`].
+pub(crate) async fn settled_cpu(pids: &[u32], within: Duration) -> Result<Duration> {
+    let mut total = Duration::ZERO;
+    for &pid in pids {
+        total += settled(pid, within).await?.cpu;
+    }
+    Ok(total)
 }
 
 /// The directory with the other binaries: `given`, or this binary's directory.

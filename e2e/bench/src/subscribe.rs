@@ -10,7 +10,7 @@ use serde::Serialize;
 
 use crate::load;
 use crate::output::OutputArgs;
-use crate::process::{allow_connections, runtime, settled};
+use crate::process::{SETTLES_WITHIN, allow_connections, runtime, settled};
 use crate::target::{Connection, Target, TargetArgs};
 use crate::template::qos_of;
 
@@ -18,8 +18,6 @@ use crate::template::qos_of;
 pub(crate) const SUBSCRIBING: usize = 16;
 /// Filters of one SUBSCRIBE.
 pub(crate) const FILTERS_PER_PACKET: usize = 100;
-/// The longest wait for a broker to become idle.
-const SETTLES_WITHIN: Duration = Duration::from_secs(20);
 /// Longest filter: its length has two bytes.
 const FILTER_BYTES_MAX: usize = 65_535;
 

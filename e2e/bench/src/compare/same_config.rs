@@ -7,12 +7,9 @@ use test_kit::Launcher;
 
 use crate::idle_usage::{self, IdleUsage};
 use crate::mosquitto::{self, Program};
-use crate::process::{runtime, settled};
+use crate::process::{SETTLES_WITHIN, runtime, settled};
 use crate::reconnect::{self, Fleet, Report};
 use crate::target::{Target, Version};
-
-/// How long a broker may be busy after its start.
-const SETTLES_WITHIN: Duration = Duration::from_secs(20);
 
 /// A broker's name and its process, which stops when dropped.
 pub(crate) type Broker = (&'static str, Launcher);

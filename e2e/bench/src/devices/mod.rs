@@ -16,10 +16,11 @@ use futures::FutureExt as _;
 use tokio::task::LocalSet;
 use tokio::time::{Instant, sleep};
 
+use crate::idle_usage::threads;
 use crate::output::print_head;
 use crate::process::{allow_connections, binaries, runtime};
 use crate::tally::median;
-use cost::{Cost, SystemCalls};
+use cost::SystemCalls;
 use generator::{Deliveries, Generator};
 use row::{Pace, ROWS, Row};
 use servers::{Kind, Servers};
@@ -165,19 +166,20 @@ async fn measure(
     calls: f64,
     run: impl Future<Output = Result<Deliveries>>,
 ) -> Result<Figures> {
-    let (before, began) = (Cost::of(pids)?, Instant::now());
+    let (before, began) = (threads(pids)?, Instant::now());
     let Deliveries { latencies, missing } = run.await?;
-    let (cost, count) = (Cost::of(pids)?.since(before), latencies.len());
+    let (after, count) = (threads(pids)?, latencies.len());
+    let cpu = after.cpu.saturating_sub(before.cpu);
     let millis = |percent: usize| {
         let latency = latencies.get(count.saturating_sub(1) * percent / 100);
         latency.map_or(f64::NAN, |it| it.as_secs_f64() * 1e3)
     };
     Ok([
         rate.map_or_else(|| count as f64 * 1e3 / millis(100), f64::from),
-        cost.cpu.div_duration_f64(began.elapsed()),
-        cost.cpu.as_secs_f64() * 1e6 / count as f64,
+        cpu.div_duration_f64(began.elapsed()),
+        cpu.as_secs_f64() * 1e6 / count as f64,
         calls,
-        cost.wake_ups as f64 / count as f64,
+        after.wakes.saturating_sub(before.wakes) as f64 / count as f64,
         millis(50),
         millis(99),
         missing as f64,

@@ -9,13 +9,11 @@ use futures::future::try_join_all;
 
 use super::metrics::{Metrics, Scrapes};
 use crate::brokers::{ANSWERS_WITHIN, Brokers, FLEET_PROGRAM, Node, until, with_tables};
-use crate::process::{runtime, settled, usage};
+use crate::process::{SETTLES_WITHIN, runtime, settled, usage};
 use crate::queued::client::Client;
 
 /// The longest time for one step of a part.
 pub(super) const STEP_WITHIN: Duration = Duration::from_secs(600);
-/// The longest wait for brokers to finish their work before a reading.
-const SETTLES_WITHIN: Duration = Duration::from_secs(20);
 /// The polling interval.
 const LOOK: Duration = Duration::from_millis(100);
 /// A message of the traffic that causes snapshots, and how many are in flight.

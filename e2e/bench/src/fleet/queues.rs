@@ -2,7 +2,6 @@
 
 use std::ops::Range;
 use std::os::unix::fs::MetadataExt as _;
-use std::path::Path;
 
 use anyhow::{Context, Result};
 
@@ -11,7 +10,7 @@ use super::metrics::turn_row;
 use super::table::{Table, note};
 use super::{FleetArgs, Part};
 use crate::brokers::Node;
-use crate::process::written_bytes;
+use crate::process::{bytes_below, written_bytes};
 
 pub(crate) const PAYLOAD_BYTES: usize = 512;
 /// Readings while the queues fill.
@@ -47,7 +46,8 @@ impl Harness {
         let memory = self.settle()?;
         let pids = self.running().filter_map(Node::pid);
         let written = pids.map(|pid| Ok(written_bytes(pid)? as f64)).collect::<Result<_>>()?;
-        let disk = self.running().map(|node| disk_bytes(node.data()) as f64).collect();
+        let allocated = |node: &Node| bytes_below(node.data(), |file| file.blocks() * 512) as f64;
+        let disk = self.running().map(allocated).collect();
         Ok(Reading { memory, disk, written })
     }
 }
@@ -139,13 +139,4 @@ fn traffic(rig: &Harness) -> Result<Traffic> {
     let (before, sent, after) = (totals()?, rig.cause_snapshots()?, totals()?);
     let snapshots = after[1] - before[1];
     Ok(Traffic { sent: 3.0 * sent / snapshots, written: (after[0] - before[0]) / snapshots })
-}
-
-/// The disk usage of a directory. A file that is deleted meanwhile counts as empty.
-fn disk_bytes(dir: &Path) -> u64 {
-    let size = |entry: std::fs::DirEntry| match entry.metadata() {
-        Ok(found) if found.is_dir() => disk_bytes(&entry.path()),
-        found => found.map_or(0, |file| file.blocks() * 512),
-    };
-    std::fs::read_dir(dir).into_iter().flatten().flatten().map(size).sum()
 }

@@ -11,6 +11,7 @@ use super::harness::{Harness, STEP_WITHIN, most_grown, spread};
 use super::table::Table;
 use crate::brokers::Node;
 use crate::process::usage;
+use crate::tally::median;
 
 /// Rounds of the CPU comparison; the median is reported.
 const ROUNDS: usize = 3;
@@ -31,9 +32,8 @@ pub(super) fn measure(args: &FleetArgs, table: &mut Table) -> Result<()> {
     for _ in 0..ROUNDS {
         ratios.push(connection_cpu(args, true)? / connection_cpu(args, false)?);
     }
-    ratios.sort_by(f64::total_cmp);
     let what = "extra CPU time of three brokers for a registered connection";
-    table.at_most(what, (ratios[ROUNDS / 2] - 1.0) * 100.0, 25.0, "%");
+    table.at_most(what, (median(&ratios) - 1.0) * 100.0, 25.0, "%");
     Ok(())
 }
 

@@ -11,7 +11,7 @@ use super::{ANSWERS_WITHIN, IdentityArgs, Requester, cpu};
 use crate::brokers::until;
 use crate::mosquitto;
 use crate::output::print_head;
-use crate::process::{runtime, settled, usage};
+use crate::process::{runtime, settled_cpu, usage};
 use crate::tally::Tally;
 use crate::target::{Login, Target, Version};
 
@@ -156,9 +156,7 @@ impl Administrator {
 
     /// The cells of a row, from the number of changes on.
     fn measure(&mut self, args: &IdentityArgs, pids: &[u32], clients: u32) -> Result<String> {
-        for pid in pids {
-            self.runtime.block_on(settled(*pid, Duration::from_secs(10)))?;
-        }
+        self.runtime.block_on(settled_cpu(pids, Duration::from_secs(10)))?;
         let (before, started, mut tally, mut changes) =
             (cpu(pids)?, Instant::now(), Tally::new()?, 0);
         while changes < CHANGES_MIN || started.elapsed().as_secs() < args.seconds {

@@ -10,7 +10,7 @@ use mqtt_client::Options;
 
 use super::{IdentityArgs, Requester, providers};
 use crate::output::print_head;
-use crate::process::{allow_connections, runtime, settled};
+use crate::process::{allow_connections, runtime, settled_cpu};
 use crate::tally::{Latency, Tally};
 use crate::target::{Connection, Target, Version};
 
@@ -68,9 +68,7 @@ pub(super) fn run(args: &IdentityArgs) -> Result<()> {
             "| {name} | {took:.2} | {questions} | {failures} | {p50:.2} | {p99:.2} | {max:.2} |"
         );
         drop(connections);
-        for pid in cluster.pids() {
-            runtime.block_on(settled(pid, ENDS_WITHIN))?;
-        }
+        runtime.block_on(settled_cpu(&cluster.pids(), ENDS_WITHIN))?;
     }
     Ok(())
 }

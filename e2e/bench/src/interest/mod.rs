@@ -15,7 +15,7 @@ use serde::Serialize;
 use crate::brokers::{Brokers, Node};
 use crate::output::OutputArgs;
 use crate::payload_header::Stamp;
-use crate::process::{allow_connections, runtime, settled};
+use crate::process::{SETTLES_WITHIN, allow_connections, runtime, settled_cpu};
 use crate::subscribe::{self, FILTERS_PER_PACKET, SUBSCRIBING};
 use crate::target::{Connection, Target, TargetArgs, Version};
 use crate::template::PublishTemplate;
@@ -25,8 +25,6 @@ mod resync;
 
 /// The delivery timeout for the messages to all filters.
 const ARRIVES_WITHIN: Duration = Duration::from_secs(60);
-/// The longest wait for a broker to become idle.
-const SETTLES_WITHIN: Duration = Duration::from_secs(20);
 /// Messages per write: few enough to fit the subscriber's socket without QoS 0 drops.
 const MESSAGES_PER_WRITE: usize = 500;
 
@@ -210,12 +208,8 @@ impl Bench {
 
     /// The CPU time of all brokers, once they are idle.
     async fn cpu(&self) -> Result<Option<Duration>> {
-        let mut total = (!self.pids.is_empty()).then_some(Duration::ZERO);
-        for &pid in &self.pids {
-            let usage = settled(pid, SETTLES_WITHIN).await?;
-            total = total.map(|total| total + usage.cpu);
-        }
-        Ok(total)
+        let total = settled_cpu(&self.pids, SETTLES_WITHIN).await?;
+        Ok((!self.pids.is_empty()).then_some(total))
     }
 
     /// Publishes to every filter on every peer. Returns the number of messages received.

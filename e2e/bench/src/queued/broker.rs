@@ -1,13 +1,13 @@
 //! A stand-alone broker that the benchmark kills and restarts.
 
-use std::path::Path;
+use std::fs::Metadata;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use test_kit::{Launcher, Process, within};
 
 use super::client::Client;
-use crate::process::{raise_open_files, usage};
+use crate::process::{bytes_below, raise_open_files, usage};
 
 /// The start-up timeout.
 const STARTS_WITHIN: Duration = Duration::from_secs(120);
@@ -61,16 +61,6 @@ impl Broker {
 
     /// The disk usage of a subdirectory of the data directory, as the file system reports it.
     pub(super) fn disk_bytes(&self, folder: &str) -> u64 {
-        bytes_below(&self.path("data").join(folder))
+        bytes_below(&self.path("data").join(folder), Metadata::len)
     }
-}
-
-fn bytes_below(folder: &Path) -> u64 {
-    let files = std::fs::read_dir(folder).into_iter().flatten().flatten();
-    let bytes = files.map(|file| match file.metadata() {
-        Ok(data) if data.is_dir() => bytes_below(&file.path()),
-        Ok(data) => data.len(),
-        Err(_) => 0,
-    });
-    bytes.sum()
 }

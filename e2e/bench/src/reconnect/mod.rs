@@ -15,15 +15,13 @@ use tokio::runtime::Runtime;
 use crate::load::receive_puback;
 use crate::output::OutputArgs;
 use crate::payload_header::Stamp;
-use crate::process::{allow_connections, runtime, settled, usage};
+use crate::process::{SETTLES_WITHIN, allow_connections, runtime, settled_cpu, usage};
 use crate::tally::median;
 use crate::target::{Target, TargetArgs, next_connection};
 use device::Reconnect;
 
 /// The timeout for one reconnect.
 const RETURNS_WITHIN: Duration = Duration::from_secs(20);
-/// The longest wait for a broker to become idle.
-const SETTLES_WITHIN: Duration = Duration::from_secs(20);
 /// Keep Alive of the devices, in seconds.
 const KEEP_ALIVE: u16 = 60;
 /// The devices' session expiry, which MQTT 3.1.1 does not support.
@@ -165,11 +163,7 @@ impl Fleet {
 
     /// The brokers' CPU time, once they are idle.
     fn brokers_cpu(&self) -> Result<Duration> {
-        let mut sum = Duration::ZERO;
-        for pid in &self.settings.pids {
-            sum += self.runtime.block_on(settled(*pid, SETTLES_WITHIN))?.cpu;
-        }
-        Ok(sum)
+        self.runtime.block_on(settled_cpu(&self.settings.pids, SETTLES_WITHIN))
     }
 
     /// Connects and disconnects every device. Returns the time until the last one completed.

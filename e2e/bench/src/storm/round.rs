@@ -10,15 +10,12 @@ use mqtt_client::Options;
 use tokio::time::{Instant, sleep, timeout_at};
 
 use crate::identity::storm::beside_echoes;
-use crate::process::{runtime, settled, usage};
+use crate::process::{SETTLES_WITHIN, runtime, settled, usage};
 use crate::tally::Latency;
 use crate::target::{Connection, PER_SOURCE, Target};
 
 /// The retry delay after a failed connection.
 const RETRY: Duration = Duration::from_millis(500);
-
-/// The longest wait for a broker to become idle.
-const SETTLES_WITHIN: Duration = Duration::from_secs(20);
 
 /// The table's columns: two that name a row, and those of a [`Report`].
 pub(super) const COLUMNS: [&str; 11] = [
