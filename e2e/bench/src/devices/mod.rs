@@ -1,11 +1,11 @@
 //! `mqtt-bench devices`: many connections, a topic for each, and one message at a time.
 
-mod cost;
 mod generator;
 mod limits;
 mod peers;
 mod row;
 mod servers;
+mod system_calls;
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -20,10 +20,10 @@ use crate::idle_usage::threads;
 use crate::output::print_head;
 use crate::process::{allow_connections, binaries, runtime};
 use crate::tally::median;
-use cost::SystemCalls;
 use generator::{Deliveries, Generator};
 use row::{Pace, ROWS, Row};
 use servers::{Kind, Servers};
+use system_calls::SystemCalls;
 
 /// The p99 latency that the highest rate must keep.
 const P99_MILLIS_MAX: f64 = 50.0;
