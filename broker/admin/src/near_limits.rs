@@ -72,23 +72,28 @@ fn queue_limit(context: &AdminContext) -> Load {
     Load { count: sessions.queued_messages_max.into(), bytes: sessions.queued_bytes_max }
 }
 
-/// The most messages and bytes in one session's queue. It reads all durable sessions.
-async fn longest_queue(context: &AdminContext) -> Load {
+/// How much of its limit the fullest queue of a session uses, in percent. Durable sessions count only
+/// with `reads_durable`, because that reads all of them.
+async fn fullest_queue(context: &AdminContext, reads_durable: bool) -> u64 {
     let percents = context.workers.iter().map(|it| it.counters.read().engine.queue_used_percent[0]);
-    let mut longest = queue_limit(context).percent(percents.max().unwrap_or(0).min(100) as u8);
-    let state = context.raft.state();
+    let mut fullest = percents.max().unwrap_or(0);
+    if !reads_durable {
+        return fullest;
+    }
+    let (state, limit) = (context.raft.state(), queue_limit(context));
     let scan = move || {
         state.visit_session_usage(QUEUE, |Holding { load, .. }| {
-            longest =
-                Load { count: longest.count.max(load.count), bytes: longest.bytes.max(load.bytes) };
+            let percent = |used, max| Fill { used, max }.percent().unwrap_or(0);
+            fullest =
+                fullest.max(percent(load.count, limit.count)).max(percent(load.bytes, limit.bytes));
         });
-        longest
+        fullest
     };
-    tokio::task::spawn_blocking(scan).await.unwrap_or_default()
+    tokio::task::spawn_blocking(scan).await.unwrap_or(0)
 }
 
 /// Each store's use and limit. A limit of 0 does not apply.
-fn store_usage(context: &AdminContext, longest_queue: Load) -> [(Store, Load, Load); 10] {
+fn store_usage(context: &AdminContext, fullest_queue: u64) -> [(Store, Load, Load); 10] {
     let (config, state) = (&context.config, context.raft.state());
     let (sessions, totals, kept) =
         (config.sessions, state.totals(), context.raft.retained().totals());
@@ -109,7 +114,7 @@ fn store_usage(context: &AdminContext, longest_queue: Load) -> [(Store, Load, Lo
         (Store::Sessions, load(totals.sessions, 0), load(sessions.durable_max, 0)),
         (Store::DurableQueues, state.queue_use(), queued_max(sessions.durable_bytes_max)),
         (Store::MemoryQueues, in_memory, queued_max(sessions.queued_bytes_total_max)),
-        (Store::RefusingQueue, longest_queue, queue_limit(context)),
+        (Store::RefusingQueue, load(fullest_queue, 0), load(100, 0)),
         (Store::Retained, load(kept.messages, kept.bytes), retained_max),
         (Store::DurableDelayed, load(totals.delayed_messages, totals.delayed_bytes), delayed_max),
         (Store::MemoryDelayed, delayed, delayed_max),
@@ -145,9 +150,9 @@ fn quota(
 }
 
 /// The limits and quotas that are nearly reached, without their users.
-fn near_limits(context: &AdminContext, longest_queue: Load) -> Vec<(Limit, NearLimit)> {
+fn near_limits(context: &AdminContext, fullest_queue: u64) -> Vec<(Limit, NearLimit)> {
     let (policy, mut near) = (context.records.current(), Vec::new());
-    for (store, used, limit) in store_usage(context, longest_queue) {
+    for (store, used, limit) in store_usage(context, fullest_queue) {
         let quotas = policy.team_quotas().iter().filter_map(|(id, it)| {
             Some((
                 Some((id, it.namespace.as_str())),
@@ -192,10 +197,12 @@ pub(super) async fn watch(context: AdminContext) {
         let before = refusals;
         refusals = engines.map(|it| it.problems[LossReason::LimitReached as usize]).sum();
         // Only a refusal is worth reading all sessions, and then until the queue has drained.
-        let is_suspect = context.config.sessions.rejects_when_full()
-            && (refusals > before || earlier.keys().any(|it| it.0 == Store::RefusingQueue));
-        let longest = if is_suspect { longest_queue(&context).await } else { Load::default() };
-        for (limit, mut near) in near_limits(&context, longest) {
+        let is_suspect = refusals > before || earlier.keys().any(|it| it.0 == Store::RefusingQueue);
+        let fullest = match context.config.sessions.rejects_when_full() {
+            true => fullest_queue(&context, is_suspect).await,
+            false => 0,
+        };
+        for (limit, mut near) in near_limits(&context, fullest) {
             let (now, known, usage) = (Instant::now(), earlier.remove(&limit), near.usage);
             let is_reached = |usage: Fill| usage.used >= usage.max;
             let known = known.filter(|it| is_reached(it.near.usage) >= is_reached(usage));
@@ -242,8 +249,7 @@ async fn top_users(
     let policy = context.records.current();
     let mut users = LargestUsers::new(is_in_bytes, team);
     if store == Store::RefusingQueue {
-        let near = queue_limit(context).percent(NearLimit::PERCENT as u8);
-        users.amount_min = if is_in_bytes { near.bytes } else { near.count }.max(1);
+        users.ignored_below = queue_limit(context).percent(NearLimit::PERCENT as u8);
     }
     let scan = move || {
         match store {

@@ -78,7 +78,7 @@ loss_reasons! {
     SchemaRejected "schema_rejected" Validation Publish, "Its message was rejected",
         "Correct the payload or the schema";
     LimitReached "limit_reached" Quota Store, "Its message was refused, because a limit is reached",
-        "The cluster's status names the full queue, stream or disk";
+        "Find the full queue with `devices --refused`, or the full stream or disk in the cluster's status";
     PacketTooLarge "packet_too_large" PacketSize Reconnect, "A packet was too large",
         "Send smaller messages, or raise mqtt.packet_bytes_max";
     TakenOver "taken_over" TakenOver Reconnect, "Another connection with its client ID replaced it",

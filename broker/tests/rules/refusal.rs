@@ -63,7 +63,12 @@ fn a_clean_sessions_full_queue_refuses_a_publisher_on_another_broker() {
     });
     let (mut slow, mut publisher) = (brokers[1].plain("slow"), brokers[2].plain("pump"));
     slow.subscribe("in", 1);
-    for payload in fill(&mut publisher) {
+    let accepted = fill(&mut publisher);
+    eventually("its broker's status names it", || {
+        let near_limits = brokers[1].status().near_limits;
+        !near_limits.is_empty() && near_limits.iter().all(|it| it.largest_text().contains("slow"))
+    });
+    for payload in accepted {
         assert_eq!(slow.acknowledged_message(), payload);
     }
     eventually("messages are accepted again", || publisher.publish_acknowledged("in", b"x") == 0);

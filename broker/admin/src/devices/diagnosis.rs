@@ -125,7 +125,7 @@ pub(super) fn diagnose(evidence: Evidence) -> DeviceDiagnosis {
         ),
         (Some((refusal, reason)), _) => {
             answer.topic.clone_from(&refusal.topic);
-            answer.rule = Some(plain_rule(&refusal.rule)).filter(|it| !it.is_empty());
+            answer.rule = Some(refusal.rule.clone()).filter(|it| !it.is_empty());
             answer.refusal = Some(refusal);
             let has_failed = device.is_some_and(|it| {
                 !it.online && it.disconnect_reason.as_deref() == Some("broker_down")
@@ -194,25 +194,6 @@ fn summary(
     }
 }
 
-/// Replaces the ACL types of Mosquitto's dynamic security with plain words, and the role
-/// `k8s:NAMESPACE:NAME` with its MqttAcl.
-fn plain_rule(rule: &str) -> String {
-    const TYPES: [(&str, &str); 4] = [
-        (" publishClientSend ", " publish "),
-        (" publishClientReceive ", " receive "),
-        (" subscribePattern ", " subscribe "),
-        (" subscribeLiteral ", " subscribe "),
-    ];
-    let is_namespace = |it: &str| it.bytes().all(|it| it.is_ascii_alphanumeric() || it == b'-');
-    let rule = match rule.strip_prefix("denied by role k8s:").and_then(|it| it.split_once(':')) {
-        Some((namespace, rest)) if is_namespace(namespace) && !rest.starts_with(' ') => {
-            format!("denied by MqttAcl {namespace}/{rest}")
-        }
-        _ => rule.to_owned(),
-    };
-    TYPES.iter().fold(rule, |rule, (name, word)| rule.replacen(name, word, 1))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -242,22 +223,6 @@ mod tests {
             device.refusal_reason = Some("no_subscribers".into());
             (device.is_refusal_current, device.disconnect_reason) = (true, Some(reason.into()));
             assert_eq!(verdict(device, false), Some(expected));
-        }
-    }
-
-    #[test]
-    fn a_rule_names_its_resource_unless_it_has_none() {
-        for (role, name) in [
-            ("k8s:iot:pumps", "MqttAcl iot/pumps"),
-            ("k8s:team/iot", "role k8s:team/iot"),
-            ("k8s:dynamic-security", "role k8s:dynamic-security"),
-            ("pumps", "role pumps"),
-        ] {
-            let rule = format!("denied by role {role}: deny publishClientSend a:b (priority 1)");
-            assert_eq!(
-                plain_rule(&rule),
-                format!("denied by {name}: deny publish a:b (priority 1)")
-            );
         }
     }
 

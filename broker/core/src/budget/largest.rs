@@ -55,8 +55,8 @@ struct Total {
 pub struct LargestUsers {
     is_in_bytes: bool,
     team: Option<TeamId>,
-    /// Smaller items are ignored.
-    pub amount_min: u64,
+    /// An item is ignored if both its count and its bytes are below this.
+    pub ignored_below: Load,
     users: HashMap<NameHash, Total>,
 }
 
@@ -68,13 +68,15 @@ impl LargestUsers {
     /// For a limit in bytes or in items, and for everyone or one team's quota.
     #[must_use]
     pub fn new(is_in_bytes: bool, team: Option<TeamId>) -> Self {
-        Self { is_in_bytes, team, amount_min: 1, users: HashMap::new() }
+        Self { is_in_bytes, team, ignored_below: Load::default(), users: HashMap::new() }
     }
 
     /// Counts an item.
     pub fn add(&mut self, Holding { owner, label, load }: Holding<'_>) {
         let amount = if self.is_in_bytes { load.bytes } else { load.count };
-        if amount < self.amount_min || self.team.is_some_and(|team| team != owner.team) {
+        let is_ignored =
+            load.count < self.ignored_below.count && load.bytes < self.ignored_below.bytes;
+        if amount == 0 || is_ignored || self.team.is_some_and(|team| team != owner.team) {
             return;
         }
         if self.users.len() >= TRACKED_MAX {

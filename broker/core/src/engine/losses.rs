@@ -263,12 +263,16 @@ impl Deliveries<'_> {
                 (LossReason::PayloadTooLarge, "")
             }
             _ if self.config.is_delayed(publish.topic) => (LossReason::DelayedRejected, ""),
+            // Its failed proposal counts it, but no longer knows the message.
+            _ if is_proposed => {
+                self.record_accepted(now, slot, publish);
+                let (reason, topic) = (LossReason::LimitReached, Some(publish.topic));
+                self.announce_loss(now, slot.into(), reason, topic, of_limit::QUEUE);
+                return self.feeds().emit_message_dropped(now, slot, publish, code);
+            }
             _ => {
                 self.record_accepted(now, slot, publish);
-                (
-                    LossReason::LimitReached,
-                    if is_proposed { of_limit::QUEUE } else { of_limit::ALL_QUEUES },
-                )
+                (LossReason::LimitReached, of_limit::ALL_QUEUES)
             }
         };
         self.record_loss(now, slot, reason, Lost::Inbound(publish, code), detail);

@@ -112,19 +112,15 @@ impl Applier<'_> {
             false => {
                 let visits_all = self.payload_bytes.is_some();
                 let mut full = matched.iter().filter(|it| {
-                    let (mut shard, slot) = (sessions.shard_at(it.place.shard()), it.place.slot());
-                    let is_full = !self.make_space(&mut shard, slot, bytes, &limits)
-                        && self.access().zip(shard.table.at(slot)).is_none_or(
+                    let mut shard = sessions.shard_at(it.place.shard());
+                    !self.make_space(&mut shard, it.place.slot(), bytes, &limits)
+                        && self.access().zip(shard.table.at(it.place.slot())).is_none_or(
                             |(access, record)| {
                                 access.has_active(record, |it| {
                                     it.subscriptions.matching(topic).filter(|it| is_indexed(it))
                                 })
                             },
-                        );
-                    if is_full && let Some(record) = shard.table.at_mut(slot) {
-                        self.applied.drops.add_full_queue(record);
-                    }
-                    is_full
+                        )
                 });
                 // Making room changes a queue, and brokers visit the queues in different orders.
                 if visits_all { full.count() > 0 } else { full.next().is_some() }
@@ -176,7 +172,8 @@ impl Applier<'_> {
         })
     }
 
-    /// Whether a session has room for a message, if necessary after dropping expired ones.
+    /// Whether a session has room for a message, if necessary after dropping expired ones. Reports a
+    /// full one.
     fn make_space(
         &mut self,
         shard: &mut Shard,
@@ -195,7 +192,11 @@ impl Applier<'_> {
                     &mut self.bookkeeping.queues,
                     &mut self.applied,
                 );
-                record.has_capacity(bytes, limits, &self.bookkeeping.queues)
+                let has_capacity = record.has_capacity(bytes, limits, &self.bookkeeping.queues);
+                if !has_capacity {
+                    self.applied.drops.add_full_queue(record);
+                }
+                has_capacity
             })
     }
 }

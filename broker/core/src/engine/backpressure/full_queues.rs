@@ -204,7 +204,7 @@ impl Backpressure<'_> {
             self.router.unsubscribe(marker, slot);
             store.markers.set(marker, false);
         }
-        if self.config.sessions.rejects_when_full() && wanted.iter().any(|it| !it.is_empty()) {
+        if self.config.sessions.rejects_when_full() && wanted.is_some() {
             self.deliveries().announce_loss(now, slot.into(), LossReason::QueueFull, None, "");
         }
         self.full_queues.markers.extend(wanted.map(|it| (slot, it)));

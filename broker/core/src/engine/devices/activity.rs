@@ -27,7 +27,7 @@ pub(super) struct Activity {
 #[derive(Debug)]
 pub(super) struct Problem {
     pub(super) reason: LossReason,
-    pub(super) topic: Option<Box<str>>,
+    pub(super) topic: Option<String>,
     /// When it last occurred, and how many messages the connection had been sent by then.
     pub(super) at: Millis,
     pub(super) sent: u64,
@@ -40,8 +40,12 @@ pub(super) struct Problem {
 }
 
 impl Problem {
-    fn concerns(&self, topic: Option<&str>) -> bool {
-        self.reason.recovery() != Recovery::Publish || self.topic.as_deref() == topic.map(truncate)
+    /// Notes that the loss has recurred. Its latest topic must succeed, since others may be fixed.
+    fn record_repeat(&mut self, (now, sent): (Millis, u64), topic: Option<&str>) {
+        (self.at, self.sent, self.has_succeeded) = (now, sent, false);
+        if let Some((known, topic)) = self.topic.as_mut().zip(topic) {
+            truncate(topic).clone_into(known);
+        }
     }
 
     /// If the commit then refuses the message, the loss is recorded again.
@@ -71,8 +75,8 @@ impl Activity {
     ) -> bool {
         let mut reported = (0, now);
         if let Some(open) = &mut self.problem {
-            if open.reason == reason && open.concerns(topic) {
-                (open.at, open.sent, open.has_succeeded) = (now, sent, false);
+            if open.reason == reason {
+                open.record_repeat((now, sent), topic);
             }
             if now.since(open.reported.1) < REPEAT_MILLIS {
                 reported = open.reported;

@@ -62,7 +62,29 @@ pub(in crate::engine) fn deciding_acl(
     topic: Option<&str>,
 ) -> String {
     let explanation = reason.denied_action().zip(topic).map(|it| authorizer.explain(it.0, it.1));
-    explanation.filter(|it| !it.is_allowed).map(|it| it.to_string()).unwrap_or_default()
+    explanation
+        .filter(|it| !it.is_allowed)
+        .map(|it| plain_rule(&it.to_string()))
+        .unwrap_or_default()
+}
+
+/// Replaces the ACL types of Mosquitto's dynamic security with plain words, and the role
+/// `k8s:NAMESPACE:NAME` with its MqttAcl.
+fn plain_rule(rule: &str) -> String {
+    const TYPES: [(&str, &str); 4] = [
+        (" publishClientSend ", " publish "),
+        (" publishClientReceive ", " receive "),
+        (" subscribePattern ", " subscribe "),
+        (" subscribeLiteral ", " subscribe "),
+    ];
+    let is_namespace = |it: &str| it.bytes().all(|it| it.is_ascii_alphanumeric() || it == b'-');
+    let rule = match rule.strip_prefix("denied by role k8s:").and_then(|it| it.split_once(':')) {
+        Some((namespace, rest)) if is_namespace(namespace) && !rest.starts_with(' ') => {
+            format!("denied by MqttAcl {namespace}/{rest}")
+        }
+        _ => rule.to_owned(),
+    };
+    TYPES.iter().fold(rule, |rule, (name, word)| rule.replacen(name, word, 1))
 }
 
 impl Devices<'_> {
@@ -153,7 +175,8 @@ impl Devices<'_> {
         }
     }
 
-    /// Reports a rejected connection, if it claims to be a registered device with that device's user.
+    /// Reports a rejected connection, if it claims to be an offline device with that device's user.
+    /// The timeline has the others, which may be another client's.
     pub(in crate::engine) fn report_rejected(
         &mut self,
         now: Millis,
@@ -166,6 +189,7 @@ impl Devices<'_> {
             // A failed TLS handshake reveals only the certificate's name.
             && let Some((client_id, store)) = who.client_id.or(who.username).zip(self.durable.store())
             && let Some(entry) = store.devices().registration(client_id, who.username)
+            && !entry.is_live
             && entry.refusal.is_none_or(|(last, at)| {
                 last != RefusalKind::Connect
                     || at < entry.connection.connected_at
@@ -210,5 +234,26 @@ impl Devices<'_> {
         };
         self.report_loss(now, slot, earlier.reason, earlier.topic.as_deref(), "");
         false
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::plain_rule;
+
+    #[test]
+    fn a_rule_names_its_resource_unless_it_has_none() {
+        for (role, name) in [
+            ("k8s:iot:pumps", "MqttAcl iot/pumps"),
+            ("k8s:team/iot", "role k8s:team/iot"),
+            ("k8s:dynamic-security", "role k8s:dynamic-security"),
+            ("pumps", "role pumps"),
+        ] {
+            let rule = format!("denied by role {role}: deny publishClientSend a:b (priority 1)");
+            assert_eq!(
+                plain_rule(&rule),
+                format!("denied by {name}: deny publish a:b (priority 1)")
+            );
+        }
     }
 }

@@ -182,11 +182,8 @@ impl Applier<'_> {
             let is_exact = self.store.has_feature(Feature::DeviceActivity);
             // These three kinds can end without a report.
             let may_be_over = is_exact && matches!(last.kind(), Connect | QueueFull | TakenOver);
-            // The timeline has the failed login, which may be another client's.
-            let is_strangers =
-                is_exact && reason.kind() == Connect && entry.owner.is_some() && !may_be_over;
             let lasts = if may_be_over { PRECEDENCE_MILLIS / 60 } else { PRECEDENCE_MILLIS };
-            if is_strangers || last.priority() > reason.priority() && since < lasts {
+            if last.priority() > reason.priority() && since < lasts {
                 return;
             }
         }

@@ -180,7 +180,9 @@ fn heartbeats_do_not_end_a_problem_that_they_cannot_have() {
 
 #[test]
 fn a_queue_that_refuses_publishers_is_blamed_on_its_subscriber_until_it_drains() {
-    for is_durable in [false, true] {
+    for (is_durable, filter) in
+        [(false, "t"), (true, "t"), (false, "$share/g/t"), (true, "$share/g/t")]
+    {
         let mut rig = Rig::durable_with(config(100).with(|it| {
             (it.sessions.inflight_max, it.sessions.queued_messages_max) = (1, 1);
             it.sessions.when_full = broker_config::SessionWhenFull::Refuse;
@@ -188,7 +190,7 @@ fn a_queue_that_refuses_publishers_is_blamed_on_its_subscriber_until_it_drains()
         let limits = &mut rig.state.as_mut().unwrap().limits;
         (limits.in_flight_max, limits.messages_max, limits.refuses) = (1, 1, true);
         let slow = rig.connect(if is_durable { returning("slow") } else { connect("slow") });
-        rig.subscribe(slow, "t", AtLeastOnce);
+        rig.subscribe(slow, filter, AtLeastOnce);
         let pump = rig.client("pump");
         rig.wait(SETTLED);
         (1..=4).for_each(|id| rig.send(pump, &Packet::Publish(publish("t", AtLeastOnce, id, "1"))));
@@ -199,9 +201,35 @@ fn a_queue_that_refuses_publishers_is_blamed_on_its_subscriber_until_it_drains()
         };
         assert_eq!(reason(&mut rig, "pump").as_deref(), Some("limit_reached"));
         assert_eq!(reason(&mut rig, "slow").as_deref(), Some("queue_full"), "{is_durable}");
-        assert_eq!(rig.engine.counters().dropped.queue_full, 0);
+        let refused = rig.received(pump).iter().filter(|it| it.contains("0x97")).count();
+        let Counters { dropped, problems, .. } = rig.engine.counters();
+        assert_eq!(
+            (dropped.queue_full, problems[LossReason::LimitReached as usize]),
+            (0, refused as u64)
+        );
 
         read_all(&mut rig, slow);
         assert_eq!(reason(&mut rig, "slow"), None, "durable: {is_durable}");
+    }
+}
+
+#[test]
+fn a_failed_login_with_its_client_id_neither_blames_an_online_device_nor_hides_its_problem() {
+    let mut fleet = Fleet::new(false);
+    fleet.rig.wait(SETTLED);
+    fleet.use_wrong_password();
+    assert_eq!(fleet.refusal(), None);
+    fleet.act_as_publisher(LossReason::NoSubscribers, true);
+    assert_eq!(fleet.refusal().as_deref(), Some("no_subscribers"));
+}
+
+#[test]
+fn allowing_one_of_two_denied_topics_does_not_end_the_problem() {
+    let mut fleet = Fleet::new(false);
+    let denied = ["up", "other"].map(|it| (AclType::PublishClientSend, it, false));
+    for rules in [&denied[..], &denied[1..]] {
+        fleet.rig.commit_policy(policy(&["ann"], rules));
+        ["up", "other"].iter().for_each(|it| fleet.up(it, "1"));
+        assert_eq!(fleet.refusal().as_deref(), Some("publish_denied"));
     }
 }

@@ -128,6 +128,11 @@ impl Fleet {
         self.log_in();
     }
 
+    fn use_wrong_password(&mut self) {
+        let who = RejectedClient { client_id: Some("pump"), username: Some("ann"), address: None };
+        self.rig.engine.record_rejection(self.rig.now, who, "wrong password".into());
+    }
+
     fn deny(&mut self, kind: AclType, topic: &str, is_denied: bool) {
         let rules = [(kind, topic, !is_denied), (AclType::Replay, "#", true)];
         self.rig.commit_policy(policy(&["ann"], &rules[usize::from(!is_denied)..]));
@@ -301,12 +306,9 @@ impl Fleet {
                 self.log_in();
             }
             LossReason::ConnectRejected => {
-                let who = RejectedClient {
-                    client_id: Some("pump"),
-                    username: Some("ann"),
-                    address: None,
-                };
-                self.rig.engine.record_rejection(self.rig.now, who, "wrong password".into());
+                self.rig.lose(self.device);
+                self.rig.wait(SETTLED);
+                self.use_wrong_password();
             }
             LossReason::RetainedSkipped => {
                 self.rig.state.as_mut().unwrap().limits.messages_max = 10_000;
