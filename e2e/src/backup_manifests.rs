@@ -1,13 +1,7 @@
 //! Manifests for the backup tests, the restore drill and the backup benchmark.
 
 use serde_json::{Value, json};
-
-/// An object of one of the operator's kinds.
-#[must_use]
-pub fn manifest(kind: &str, name: &str, spec: Value) -> Value {
-    json!({"apiVersion": "mqtt.dunlin.io/v1alpha1", "kind": kind, "metadata": {"name": name},
-        "spec": spec})
-}
+use test_servers::manifest;
 
 /// An MqttCluster.
 #[must_use]

@@ -2,6 +2,7 @@
 //! responses to requests.
 
 use std::collections::VecDeque;
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use anyhow::{Context, Error, Result, bail};
@@ -12,6 +13,8 @@ use rumqttc::v5::mqttbytes::v5::{
 };
 use rumqttc::v5::{AsyncClient, ConnectionError, Event, EventLoop, MqttOptions, StateError};
 use tokio::time::{Instant, timeout_at};
+
+use crate::tunnel::{Credentials, Tunnel};
 
 /// The timeout for each broker response.
 pub const ANSWER_WITHIN: Duration = Duration::from_secs(15);
@@ -34,6 +37,7 @@ pub struct Device {
     inbox: VecDeque<Received>,
     /// Whether the broker had a session for this client ID.
     pub session_present: bool,
+    _tunnel: Option<Tunnel>,
 }
 
 /// A client's connection options.
@@ -73,7 +77,8 @@ impl Device {
             options.set_credentials(username, password);
         }
         let (client, events) = AsyncClient::new(options, 64);
-        let mut device = Self { client, events, inbox: VecDeque::new(), session_present: false };
+        let mut device =
+            Self { client, events, inbox: VecDeque::new(), session_present: false, _tunnel: None };
         let answer = device.until("CONNACK", |packet| match packet {
             Packet::ConnAck(ack) => Some(ack.session_present),
             _ => None,
@@ -81,6 +86,21 @@ impl Device {
         // The client library reports a negative CONNACK as an error.
         device.session_present = answer.await?;
         Ok(device)
+    }
+
+    /// Connects over TLS to `broker`, whose certificate must hold `server_name`.
+    ///
+    /// # Errors
+    /// As [`Tunnel::open`] and [`Self::connect`].
+    pub async fn secure(
+        broker: SocketAddr,
+        server_name: &str,
+        with: &Credentials,
+        who: Identity<'_>,
+    ) -> Result<Self> {
+        let tunnel = Tunnel::open(broker, server_name, with).await?;
+        let device = Self::connect(tunnel.port, who).await?;
+        Ok(Self { _tunnel: Some(tunnel), ..device })
     }
 
     /// Subscribes with QoS 1 and waits for SUBACK.

@@ -34,8 +34,7 @@ pub fn manifests(version: &str) -> Value {
 /// The identity provider's Secret.
 #[must_use]
 pub fn secret(key: &str) -> Value {
-    json!({"apiVersion": "v1", "kind": "Secret", "stringData": {"secret": key},
-        "metadata": {"name": "signing", "labels": {"mqtt.dunlin.io/watch": "true"}}})
+    test_servers::watched_secret("signing", json!({"secret": key}))
 }
 
 /// Logs in with a token, and checks the permissions of its group.

@@ -8,8 +8,10 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail, ensure};
 use serde_json::Value;
 use test_kit::Process;
+use test_servers::secret_value;
 
 use crate::subprocess::{eventually, run};
+use crate::tunnel::Credentials;
 
 /// A running `local up`, stopped when dropped.
 #[derive(Debug)]
@@ -88,6 +90,41 @@ impl LocalUp {
         let state = self.state.to_string_lossy();
         let text = run(&operator, &["local", "get", kind, name, "-o", "json", "--state", &state])?;
         Ok(serde_json::from_str(&text)?)
+    }
+
+    /// The decoded value of a key of a Secret.
+    ///
+    /// # Errors
+    /// No such Secret or key.
+    pub fn secret(&self, name: &str, key: &str) -> Result<Vec<u8>> {
+        secret_value(&self.get("secret", name)?, key)
+            .with_context(|| format!("{name} has no {key}"))
+    }
+
+    /// The password of an MqttUser.
+    ///
+    /// # Errors
+    /// The user has none.
+    pub fn password(&self, user: &str) -> Result<String> {
+        Ok(String::from_utf8(self.secret(&format!("{user}-mqtt"), "password")?)?)
+    }
+
+    /// The CAs and the certificate in an MqttUser's Secret.
+    ///
+    /// # Errors
+    /// The user has no certificate.
+    pub fn certificate(&self, user: &str) -> Result<Credentials> {
+        let value = |key| self.secret(&format!("{user}-mqtt"), key);
+        let certificate = Some((value("tls.crt")?, value("tls.key")?));
+        Ok(Credentials { ca: value("ca.crt")?, certificate })
+    }
+
+    /// The CAs of the cluster `fleet`, for a client without a certificate.
+    ///
+    /// # Errors
+    /// The cluster has no CA yet.
+    pub fn trust(&self) -> Result<Credentials> {
+        Ok(Credentials { ca: self.secret("fleet-ca-bundle", "ca.crt")?, certificate: None })
     }
 
     /// The JSON output of a plugin command, whatever its exit code.

@@ -41,9 +41,7 @@ pub(super) async fn run(args: &BenchArgs) -> Result<()> {
     put("cluster.yaml", cluster_manifest("fleet", cluster.clone()))?;
     let up = LocalUp::start(&args.operator(), &manifests, &first)?;
     up.wait_ready(WITHIN.as_secs())?;
-    let secret = |entry: &str| std::fs::read(first.join("secrets/control-room-mqtt").join(entry));
-    let certificate = Some((secret("tls.crt")?, secret("tls.key")?));
-    let credentials = Credentials { ca: secret("ca.crt")?, certificate };
+    let credentials = up.certificate("control-room")?;
     for_each_session(&up, &credentials, |port, session| fill(port, session, each)).await?;
 
     let started = Instant::now();

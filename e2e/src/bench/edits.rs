@@ -4,13 +4,12 @@
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Result, ensure};
 use rumqttc::v5::mqttbytes::v5::PubAckReason;
 
 use super::{BenchArgs, quantile};
 use crate::device::{Device, Identity};
 use crate::local::LocalUp;
-use crate::tunnel::{Credentials, Tunnel};
 
 const TELEMETRY: &str = "fleet/pump-17/telemetry/pressure";
 
@@ -34,7 +33,7 @@ pub(super) async fn run(args: &BenchArgs) -> Result<()> {
     if !args.wants("edits") {
         return Ok(());
     }
-    let (mut devices, _tunnels) = devices(&up).await?;
+    let mut devices = devices(&up).await?;
     let file = manifests.join("acl.yaml");
     let text = std::fs::read_to_string(&file)?;
     let mut times = Vec::new();
@@ -65,25 +64,17 @@ pub(super) async fn run(args: &BenchArgs) -> Result<()> {
     Ok(())
 }
 
-async fn devices(up: &LocalUp) -> Result<(Vec<Device>, Vec<Tunnel>)> {
-    let text = |secret: &str, key: &str| -> Result<Vec<u8>> {
-        let secret = up.get("secret", secret)?;
-        let value = secret["data"][key].as_str().context("secret data")?;
-        Ok(base64::Engine::decode(&base64::engine::general_purpose::STANDARD, value)?)
-    };
-    let credentials = Credentials { ca: text("fleet-ca-bundle", "ca.crt")?, certificate: None };
-    let password = String::from_utf8(text("pump-17-mqtt", "password")?)?;
-    let (mut devices, mut tunnels) = (Vec::new(), Vec::new());
+async fn devices(up: &LocalUp) -> Result<Vec<Device>> {
+    let (credentials, password) = (up.trust()?, up.password("pump-17")?);
+    let mut devices = Vec::new();
     for (n, address) in up.endpoints("fleet")?.into_iter().enumerate() {
-        let tunnel = Tunnel::open(address, "localhost", &credentials).await?;
         let client_id = format!("bench-{n}");
         let login = Some(("pump-17", password.as_str()));
         let identity = Identity { client_id: &client_id, login, session_expiry_seconds: 0 };
-        devices.push(Device::connect(tunnel.port, identity).await?);
-        tunnels.push(tunnel);
+        devices.push(Device::secure(address, "localhost", &credentials, identity).await?);
     }
     ensure!(devices.len() == 3, "{} endpoints", devices.len());
-    Ok((devices, tunnels))
+    Ok(devices)
 }
 
 /// Copies the files of a directory.

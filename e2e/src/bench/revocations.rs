@@ -7,15 +7,13 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
 use rumqttc::v5::mqttbytes::v5::DisconnectReasonCode;
 use serde_json::{Value, json};
+use test_servers::manifest;
 
 use super::{BenchArgs, quantile};
 use crate::device::{Device, Identity};
 use crate::local::LocalUp;
-use crate::tunnel::{Credentials, Tunnel};
 
 /// An edit that ends the connections of a user.
 #[derive(Clone, Copy)]
@@ -91,22 +89,16 @@ pub(super) async fn run(args: &BenchArgs) -> Result<()> {
 
 /// Connects the user to every broker and makes the edit. Milliseconds until the last one is closed.
 async fn round(up: &LocalUp, edit: Edit, name: &str) -> Result<f64> {
-    let secret = up.get("secret", &format!("{name}-mqtt"))?;
-    let entry = |key: &str| -> Result<Vec<u8>> {
-        Ok(STANDARD.decode(secret["data"][key].as_str().context("secret data")?)?)
-    };
-    let certificate = Some((entry("tls.crt")?, entry("tls.key")?));
-    let credentials = Credentials { ca: entry("ca.crt")?, certificate };
+    let credentials = up.certificate(name)?;
     let mut devices = Vec::new();
     for (n, address) in up.endpoints("fleet")?.into_iter().enumerate() {
-        let tunnel = Tunnel::open(address, "localhost", &credentials).await?;
         let client_id = &format!("{name}-{n}");
         let who = Identity { client_id, login: None, session_expiry_seconds: 0 };
-        devices.push((Device::connect(tunnel.port, who).await?, tunnel));
+        devices.push(Device::secure(address, "localhost", &credentials, who).await?);
     }
     ensure!(devices.len() == 3, "{} endpoints", devices.len());
     let edited = edit.apply(up, name)?;
-    for (device, _) in &mut devices {
+    for device in &mut devices {
         let reason = device.until_closed(Duration::from_secs(20)).await?;
         ensure!(reason == Some(DisconnectReasonCode::AdministrativeAction), "{reason:?}");
     }
@@ -114,8 +106,7 @@ async fn round(up: &LocalUp, edit: Edit, name: &str) -> Result<f64> {
 }
 
 fn cluster(tls: &Value) -> Value {
-    json!({"apiVersion": "mqtt.dunlin.io/v1alpha1", "kind": "MqttCluster",
-        "metadata": {"name": "fleet"}, "spec": {"version": "0.1.0", "replicas": 3, "tls": tls}})
+    manifest("MqttCluster", "fleet", json!({"version": "0.1.0", "replicas": 3, "tls": tls}))
 }
 
 fn user(name: &str, suspended: bool) -> Value {

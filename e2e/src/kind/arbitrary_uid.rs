@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use serde_json::{Value, json};
+use test_servers::manifest;
 
 use super::cluster::{Cluster, NAME};
 use super::diagnostics;
@@ -51,7 +52,6 @@ async fn check(cluster: &Cluster, version: &str) -> Result<()> {
 
 /// kind assigns no UID, so the pod template sets one as OpenShift would.
 fn manifests(version: &str) -> Value {
-    let object = |kind: &str, name: &str, spec: Value| json!({"apiVersion": "mqtt.dunlin.io/v1alpha1", "kind": kind, "metadata": {"name": name}, "spec": spec});
     let context = json!({"runAsUser": USER, "runAsGroup": 0, "fsGroup": USER});
     let cluster = json!({"version": version, "replicas": 1,
         "storage": {"size": "1Gi", "whenDeleted": "Delete"},
@@ -59,8 +59,8 @@ fn manifests(version: &str) -> Value {
     let acl = json!({"clusterRef": {"name": NAME}, "subjects": [{"user": "meter"}],
         "rules": [{"effect": "Allow", "actions": ["Publish", "Subscribe", "Receive"], "topics": [TOPIC]}]});
     json!({"apiVersion": "v1", "kind": "List", "items": [
-        object("MqttCluster", NAME, cluster),
-        object("MqttUser", "meter", json!({"clusterRef": {"name": NAME}})),
-        object("MqttAcl", "meter", acl),
+        manifest("MqttCluster", NAME, cluster),
+        manifest("MqttUser", "meter", json!({"clusterRef": {"name": NAME}})),
+        manifest("MqttAcl", "meter", acl),
     ]})
 }

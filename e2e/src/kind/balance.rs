@@ -14,8 +14,7 @@ const CLIENTS: usize = 300;
 /// Starts the clients, and waits until all are connected.
 pub(super) async fn crowd(cluster: &Cluster, address: SocketAddr) -> Result<IdleClients> {
     let (credentials, _) = cluster.credentials("control-room")?;
-    let server_name = format!("{NAME}-tls.{}.svc", cluster.namespace);
-    let crowd = IdleClients::start(CLIENTS, &server_name, &credentials, move || address)?;
+    let crowd = IdleClients::start(CLIENTS, &cluster.server_name(), &credentials, move || address)?;
     let are_in = async || crowd.spread(&rebalance(cluster, &[])?);
     // Chance alone can leave them uneven.
     let clients = eventually("the idle clients connect", Duration::from_secs(60), are_in).await?;

@@ -54,9 +54,7 @@ fn ours(kind: &str, name: &str, spec: Value) -> String {
 }
 
 fn give(cluster: &Cluster, name: &str, key: &str, content: &str) -> Result<()> {
-    let metadata = json!({"name": name, "labels": {"mqtt.dunlin.io/watch": "true"}});
-    let secret = json!({"apiVersion": "v1", "kind": "Secret", "metadata": metadata, "stringData": {key: content}});
-    cluster.apply(&secret.to_string()).map(drop)
+    cluster.apply(&test_servers::watched_secret(name, json!({key: content})).to_string()).map(drop)
 }
 
 /// Creates the issuers `company` and `acme`. Returns the company's root.

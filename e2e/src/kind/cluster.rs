@@ -6,13 +6,13 @@ use std::process::{ChildStdout, Command, Stdio};
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
-use base64::Engine as _;
 use serde_json::Value;
 use test_kit::Process;
+use test_servers::secret_value;
 
 use crate::device::{Device, Identity};
 use crate::subprocess::{eventually, run, run_with_input};
-use crate::tunnel::{Credentials, Tunnel};
+use crate::tunnel::Credentials;
 
 /// The namespace of the operator.
 pub(super) const OPERATOR_NAMESPACE: &str = "dunlin-system";
@@ -35,11 +35,10 @@ pub struct Forward {
     _stdout: BufReader<ChildStdout>,
 }
 
-/// A device with its tunnel and port-forward.
+/// A device with its port-forward.
 pub struct Connected {
     /// The client.
     pub device: Device,
-    _tunnel: Tunnel,
     _forward: Option<Forward>,
 }
 
@@ -121,15 +120,9 @@ impl Cluster {
         eventually(&format!("{kind}/{name} {condition}={status}"), within, async || {
             let object = self.get(kind, name)?;
             let generation = object["metadata"]["generation"].as_i64();
-            let conditions = object["status"]["conditions"].as_array().cloned().unwrap_or_default();
-            let found = conditions.iter().find(|c| c["type"] == condition);
-            ensure!(
-                found.is_some_and(
-                    |c| c["status"] == status && c["observedGeneration"].as_i64() == generation
-                ),
-                "{}",
-                test_servers::summary(&object)
-            );
+            let found = test_servers::condition(&object, condition);
+            let is_current = found["observedGeneration"].as_i64() == generation;
+            ensure!(found["status"] == status && is_current, "{}", test_servers::summary(&object));
             Ok(())
         })
         .await
@@ -157,15 +150,35 @@ impl Cluster {
     /// # Errors
     /// No such Secret or entry.
     pub fn secret(&self, name: &str, key: &str) -> Result<Vec<u8>> {
-        let secret = self.get("secret", name)?;
-        let text = secret["data"][key].as_str().with_context(|| format!("{name} has no {key}"))?;
-        Ok(base64::engine::general_purpose::STANDARD.decode(text)?)
+        secret_value(&self.get("secret", name)?, key)
+            .with_context(|| format!("{name} has no {key}"))
     }
 
     /// The brokers' names.
     #[must_use]
     pub fn brokers(&self) -> [String; 3] {
         [0, 1, 2].map(|ordinal| format!("{NAME}-{ordinal}"))
+    }
+
+    /// The entries of `status.brokers` of the MqttCluster.
+    pub(super) fn broker_statuses(&self) -> Result<Vec<Value>> {
+        let object = self.get("mqttcluster", NAME)?;
+        Ok(object["status"]["brokers"].as_array().cloned().unwrap_or_default())
+    }
+
+    /// The UID and the restart count of each broker's pod.
+    pub(super) fn pods_and_restarts(&self) -> Result<Vec<[Value; 2]>> {
+        let of_broker = |broker: &String| {
+            let pod = self.get("pod", broker)?;
+            let restarts = &pod["status"]["containerStatuses"][0]["restartCount"];
+            Ok([pod["metadata"]["uid"].clone(), restarts.clone()])
+        };
+        self.brokers().iter().map(of_broker).collect()
+    }
+
+    /// The DNS name of the TLS listener's Service.
+    pub(super) fn server_name(&self) -> String {
+        format!("{NAME}-tls.{}.svc", self.namespace)
     }
 
     /// Deletes the MqttCluster before the namespace, because the operator cannot write to a
@@ -251,12 +264,10 @@ impl Cluster {
         session_expiry_seconds: u32,
     ) -> Result<Connected> {
         let (credentials, login) = self.credentials(user)?;
-        let server_name = format!("{NAME}-tls.{}.svc", self.namespace);
-        let tunnel = Tunnel::open(address, &server_name, &credentials).await?;
         let login = login.as_ref().map(|(name, password)| (name.as_str(), password.as_str()));
         let identity = Identity { client_id, login, session_expiry_seconds };
-        let device = Device::connect(tunnel.port, identity).await?;
-        Ok(Connected { device, _tunnel: tunnel, _forward: None })
+        let device = Device::secure(address, &self.server_name(), &credentials, identity).await?;
+        Ok(Connected { device, _forward: None })
     }
 
     /// Whether a node other than its own can connect to a port of the first broker.

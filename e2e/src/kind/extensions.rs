@@ -6,9 +6,9 @@ use anyhow::{Result, ensure};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use rumqttc::v5::mqttbytes::v5::PubAckReason;
 use serde_json::{Value, json};
+use test_servers::manifest;
 
 use super::cluster::{Cluster, NAME};
-use crate::backup_manifests::manifest;
 use crate::subprocess::eventually;
 
 const WITHIN: Duration = Duration::from_secs(60);

@@ -42,8 +42,7 @@ async fn may_publish(cluster: &Cluster, broker: &str, marker: &str) -> Result<()
 
 /// The leader, according to the status.
 pub(super) fn leader(cluster: &Cluster) -> Result<String> {
-    let object = cluster.get("mqttcluster", NAME)?;
-    let brokers = object["status"]["brokers"].as_array().cloned().unwrap_or_default();
+    let brokers = cluster.broker_statuses()?;
     let leader = brokers.iter().find(|b| b["role"] == "Leader").context("no leader in status")?;
     Ok(leader["name"].as_str().unwrap_or_default().to_owned())
 }
@@ -95,8 +94,7 @@ pub(super) async fn lose_disk(cluster: &Cluster) -> Result<()> {
     let leads = leader(cluster)?;
     let victim = cluster.brokers().into_iter().find(|b| *b != leads).context("a follower")?;
     let node_id = |cluster: &Cluster| -> Result<String> {
-        let object = cluster.get("mqttcluster", NAME)?;
-        let brokers = object["status"]["brokers"].as_array().cloned().unwrap_or_default();
+        let brokers = cluster.broker_statuses()?;
         let found = brokers.iter().find(|b| b["name"] == victim.as_str()).context("in status")?;
         Ok(found["nodeID"].as_str().unwrap_or_default().to_owned())
     };

@@ -93,7 +93,7 @@ pub(super) async fn revoke(cluster: &Cluster) -> Result<()> {
     cluster.apply(&user.to_string())?;
     cluster.wait("mqttuser", "robbed", "Ready", Duration::from_secs(60)).await?;
     let (stolen, _) = cluster.credentials("robbed")?;
-    let server_name = format!("{NAME}-tls.{}.svc", cluster.namespace);
+    let server_name = cluster.server_name();
     let tunnel = Tunnel::open(address, &server_name, &stolen).await?;
     let who = Identity { client_id: "thief", login: None, session_expiry_seconds: 0 };
     let mut thief = Device::connect(tunnel.port, who.clone()).await?;

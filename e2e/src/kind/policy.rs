@@ -142,7 +142,7 @@ pub(super) async fn deleted_user(cluster: &Cluster) -> Result<()> {
     let [_, second, _] = cluster.brokers();
     let old = cluster.credentials("pump-17")?;
     let login = old.1.clone().context("pump-17 has a password")?;
-    let server_name = format!("{NAME}-tls.{}.svc", cluster.namespace);
+    let server_name = cluster.server_name();
     // Connect through a NodePort, as devices do.
     let address = super::upgrade::listener(cluster).await?;
     let tunnel = Tunnel::open(address, &server_name, &old.0).await?;

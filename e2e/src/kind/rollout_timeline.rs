@@ -123,9 +123,8 @@ fn killed_at(events: &Value, pod: &str) -> Result<String> {
 }
 
 fn ready_since(pod: &Value) -> Result<String> {
-    let conditions = pod["status"]["conditions"].as_array().context("no conditions")?;
-    let ready = conditions.iter().find(|condition| condition["type"] == "Ready");
-    let ready = ready.filter(|ready| ready["status"] == "True").context("not ready")?;
+    let ready = test_servers::condition(pod, "Ready");
+    ensure!(ready["status"] == "True", "not ready");
     text(&ready["lastTransitionTime"])
 }
 

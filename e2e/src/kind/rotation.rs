@@ -14,7 +14,7 @@ use super::traffic::Traffic;
 use super::upgrade::listener;
 use crate::device::{Device, Identity};
 use crate::subprocess::{self, eventually};
-use crate::tunnel::{Credentials, Tunnel};
+use crate::tunnel::Credentials;
 
 /// The user with a certificate.
 const USER: &str = "control-room";
@@ -32,7 +32,7 @@ pub(super) async fn run(cluster: &Cluster) -> Result<()> {
         let connected = cluster.device(USER, &format!("held-{broker}"), &broker).await?;
         held.spawn(hold(connected, broker, ended.clone()));
     }
-    let (reconnects, pods) = (traffic.reconnects(), pods_and_restarts(cluster)?);
+    let (reconnects, pods) = (traffic.reconnects(), cluster.pods_and_restarts()?);
     let object = cluster.get("mqttcluster", NAME)?;
     // A reused cluster may have been rotated before.
     let reached = find(&object["status"]["authority"], "Current").map(|root| &root["rotation"]);
@@ -77,7 +77,7 @@ pub(super) async fn run(cluster: &Cluster) -> Result<()> {
     ensure!(lost == 0, "{lost} connections were lost");
     end.send_replace(true);
     held.join_all().await.into_iter().collect::<Result<()>>()?;
-    ensure!(pods_and_restarts(cluster)? == pods, "a broker was restarted");
+    ensure!(cluster.pods_and_restarts()? == pods, "a broker was restarted");
     traffic.stop().await?;
     // As in the manifests. A lower counter replaces nothing.
     set_rotation(cluster, &Value::Null)?;
@@ -120,19 +120,8 @@ fn at_rest_in(cluster: &Cluster, phase: &str, counter: i64) -> Result<Value> {
     Ok(status)
 }
 
-fn pods_and_restarts(cluster: &Cluster) -> Result<Vec<[Value; 2]>> {
-    let of_broker = |broker: &String| {
-        let pod = cluster.get("pod", broker)?;
-        let restarts = &pod["status"]["containerStatuses"][0]["restartCount"];
-        Ok([pod["metadata"]["uid"].clone(), restarts.clone()])
-    };
-    cluster.brokers().iter().map(of_broker).collect()
-}
-
 async fn connect(cluster: &Cluster, address: SocketAddr, with: &Credentials) -> Result<()> {
-    let server_name = format!("{NAME}-tls.{}.svc", cluster.namespace);
-    let tunnel = Tunnel::open(address, &server_name, with).await?;
     let who = Identity { client_id: "rotation", login: None, session_expiry_seconds: 0 };
-    Device::connect(tunnel.port, who).await?.leave().await;
+    Device::secure(address, &cluster.server_name(), with, who).await?.leave().await;
     Ok(())
 }

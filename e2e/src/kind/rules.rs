@@ -5,8 +5,8 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use serde_json::{Value, json};
-use test_servers::{DATABASE, PASSWORD, Postgres, USER};
+use serde_json::json;
+use test_servers::{DATABASE, PASSWORD, Postgres, USER, manifest, watched_secret};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinSet;
 
@@ -14,7 +14,6 @@ use super::cluster::{Cluster, NAME};
 use super::faults::leader;
 use super::traffic::Traffic;
 use super::upgrade::listener;
-use crate::backup_manifests::manifest;
 use crate::subprocess::{eventually, run};
 
 const WITHIN: Duration = Duration::from_secs(120);
@@ -64,10 +63,6 @@ pub(super) async fn lose_nothing(cluster: &Cluster) -> Result<()> {
 }
 
 fn apply(cluster: &Cluster, database: SocketAddr) -> Result<()> {
-    let secret = |name: &str, entries: Value| {
-        json!({"apiVersion": "v1", "kind": "Secret", "stringData": entries,
-            "metadata": {"name": name, "labels": {"mqtt.dunlin.io/watch": "true"}}})
-    };
     let (credentials, login) = cluster.credentials("pump-17")?;
     let (username, password) = login.context("pump-17 has no password")?;
     let (ca, home) = (String::from_utf8(credentials.ca)?, json!({"name": NAME}));
@@ -84,8 +79,11 @@ fn apply(cluster: &Cluster, database: SocketAddr) -> Result<()> {
             "cleanStart": true, "credentialsSecretRef": {"name": "numbers-bridge"}},
         "topics": [{"filter": "", "localPrefix": direct, "remotePrefix": bridged}]});
     let items = [
-        secret("numbers-db", json!({"username": USER, "password": PASSWORD})),
-        secret("numbers-bridge", json!({"username": username, "password": password, "ca.crt": ca})),
+        watched_secret("numbers-db", json!({"username": USER, "password": PASSWORD})),
+        watched_secret(
+            "numbers-bridge",
+            json!({"username": username, "password": password, "ca.crt": ca}),
+        ),
         manifest("MqttSink", "numbers", sink),
         manifest("MqttRule", "numbers", rule),
         manifest("MqttBridge", "numbers", bridge),

@@ -1,6 +1,6 @@
 //! Scenario: editing `spec.replicas` scales the cluster out and in under traffic.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
@@ -19,7 +19,7 @@ pub(super) async fn up_and_down(cluster: &Cluster) -> Result<()> {
     let address = listener(cluster).await?;
     cluster.wait("mqttcluster", NAME, "Ready", Duration::from_secs(60)).await?;
     let traffic = Traffic::start(cluster, address).await?;
-    let before = pods(cluster)?;
+    let before = cluster.pods_and_restarts()?;
     let membership = memberships(cluster)?.len();
     let crowd = balance::crowd(cluster, address).await?;
     to(cluster, 5).await?;
@@ -33,7 +33,7 @@ pub(super) async fn up_and_down(cluster: &Cluster) -> Result<()> {
     traffic.flowing(Duration::from_secs(60)).await?;
     to(cluster, 3).await?;
     traffic.flowing(Duration::from_secs(60)).await?;
-    let after = pods(cluster)?;
+    let after = cluster.pods_and_restarts()?;
     ensure!(before == after, "the first three ran on: before {before:?}, after {after:?}");
     steps_are_told(cluster)?;
     is_one_step_at_a_time(&memberships(cluster)?[membership..])?;
@@ -76,20 +76,8 @@ async fn serves(cluster: &Cluster, replicas: usize) -> Result<()> {
     cluster.wait("mqttcluster", NAME, "Ready", Duration::from_secs(60)).await
 }
 
-/// The uid of each pod of the first three brokers.
-fn pods(cluster: &Cluster) -> Result<BTreeMap<String, String>> {
-    let mut pods = BTreeMap::new();
-    for broker in cluster.brokers() {
-        let pod = cluster.get("pod", &broker)?;
-        let restarts = &pod["status"]["containerStatuses"][0]["restartCount"];
-        pods.insert(broker, format!("{} restarted {restarts} times", pod["metadata"]["uid"]));
-    }
-    Ok(pods)
-}
-
 fn roles(cluster: &Cluster) -> Result<Vec<String>> {
-    let object = cluster.get("mqttcluster", NAME)?;
-    let brokers = object["status"]["brokers"].as_array().cloned().unwrap_or_default();
+    let brokers = cluster.broker_statuses()?;
     Ok(brokers.iter().map(|b| b["role"].as_str().unwrap_or("?").to_owned()).collect())
 }
 

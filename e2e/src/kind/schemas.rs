@@ -5,9 +5,9 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use rumqttc::v5::mqttbytes::v5::PubAckReason;
 use serde_json::json;
+use test_servers::manifest;
 
 use super::cluster::{Cluster, NAME};
-use crate::backup_manifests::manifest;
 use crate::subprocess::eventually;
 
 const WITHIN: Duration = Duration::from_secs(60);

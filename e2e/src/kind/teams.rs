@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use rumqttc::v5::mqttbytes::v5::PubAckReason;
-use serde_json::{Value, json};
+use serde_json::json;
+use test_servers::manifest;
 
 use super::cluster::{Cluster, NAME};
 use super::diagnostics;
@@ -15,10 +16,6 @@ use crate::tunnel::{Credentials, Tunnel};
 const OWNER: &str = "platform";
 const TEAM: &str = "paint";
 const WITHIN: Duration = Duration::from_secs(120);
-
-fn object(kind: &str, name: &str, spec: Value) -> Value {
-    json!({"apiVersion": "mqtt.dunlin.io/v1alpha1", "kind": kind, "metadata": {"name": name}, "spec": spec})
-}
 
 pub(super) async fn share_a_cluster(version: &str) -> Result<()> {
     let (owner, team) = (Cluster::new(OWNER), Cluster::new(TEAM));
@@ -34,13 +31,13 @@ async fn check(owner: &Cluster, team: &Cluster, version: &str) -> Result<()> {
     let spec = json!({"version": version, "replicas": 1, "serviceAccounts": {},
         "storage": {"size": "1Gi", "whenDeleted": "Delete"},
         "allowedNamespaces": [{"name": TEAM, "topicPrefixes": ["paint"]}]});
-    owner.apply(&object("MqttCluster", NAME, spec).to_string())?;
+    owner.apply(&manifest("MqttCluster", NAME, spec).to_string())?;
     let cluster = json!({"name": NAME, "namespace": OWNER});
-    team.apply(&object("MqttUser", "booth", json!({"clusterRef": cluster})).to_string())?;
+    team.apply(&manifest("MqttUser", "booth", json!({"clusterRef": cluster})).to_string())?;
     let rule = json!({"effect": "Allow", "actions": ["Publish"], "topics": ["paint/#"]});
     let subjects = json!([{"user": "booth"}, {"serviceAccount": "default"}]);
     let acl = json!({"clusterRef": cluster, "subjects": subjects, "rules": [rule]});
-    team.apply(&object("MqttAcl", "booth", acl).to_string())?;
+    team.apply(&manifest("MqttAcl", "booth", acl).to_string())?;
     owner.wait("mqttcluster", NAME, "Ready", WITHIN).await?;
     team.wait("mqttuser", "booth", "Ready", WITHIN).await?;
     team.wait("mqttacl", "booth", "Ready", WITHIN).await?;
@@ -114,7 +111,7 @@ async fn crash_is_explained(owner: &Cluster, version: &str) -> Result<()> {
     let broker = json!({"name": "broker", "args": ["run", "--config", "/nowhere.toml"]});
     let spec = json!({"version": version, "replicas": 1, "storage": {"size": "1Gi", "whenDeleted": "Delete"},
         "podTemplate": {"spec": {"containers": [broker]}}});
-    owner.apply(&object("MqttCluster", "broken", spec).to_string())?;
+    owner.apply(&manifest("MqttCluster", "broken", spec).to_string())?;
     eventually("the error is reported", WITHIN, async || {
         let status = owner.get("mqttcluster", "broken")?["status"]["conditions"].to_string();
         ensure!(status.contains("exited with code") && status.contains("nowhere"), "{status}");

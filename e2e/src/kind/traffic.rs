@@ -12,7 +12,7 @@ use anyhow::{Result, ensure};
 use rumqttc::v5::mqttbytes::v5::{ConnectReturnCode, PubAckReason, SubscribeReasonCode};
 use tokio::task::JoinHandle;
 
-use super::cluster::{Cluster, Connected, NAME};
+use super::cluster::{Cluster, Connected};
 use crate::device::refusal;
 use crate::qos2_traffic::{Endpoint, Exchange};
 use crate::subprocess::eventually;
@@ -83,7 +83,7 @@ impl Traffic {
             let cluster = cluster.clone();
             move |_: usize| {
                 let (credentials, login) = cluster.credentials(user)?;
-                let server_name = format!("{NAME}-tls.{}.svc", cluster.namespace);
+                let server_name = cluster.server_name();
                 Ok(Endpoint { address, server_name, credentials, login })
             }
         };

@@ -25,8 +25,7 @@ pub(super) struct Versions<'a> {
 
 /// The version that each broker reports.
 fn running(cluster: &Cluster) -> Result<Vec<String>> {
-    let object = cluster.get("mqttcluster", NAME)?;
-    let brokers = object["status"]["brokers"].as_array().cloned().unwrap_or_default();
+    let brokers = cluster.broker_statuses()?;
     Ok(brokers.iter().map(|b| b["version"].as_str().unwrap_or("?").to_owned()).collect())
 }
 
@@ -125,8 +124,7 @@ async fn watch_roll(cluster: &Cluster, to: &str) -> Result<()> {
 async fn until_reason(cluster: &Cluster, type_: &str, reason: &str) -> Result<String> {
     eventually(&format!("{type_} says {reason}"), Duration::from_secs(240), async || {
         let object = cluster.get("mqttcluster", NAME)?;
-        let conditions = object["status"]["conditions"].as_array().cloned().unwrap_or_default();
-        let found = conditions.into_iter().find(|c| c["type"] == type_).unwrap_or_default();
+        let found = test_servers::condition(&object, type_);
         ensure!(found["reason"] == reason, "{found}");
         let message = found["message"].as_str().unwrap_or_default();
         println!("     {type_}: {reason}: {message}");

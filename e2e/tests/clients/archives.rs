@@ -7,12 +7,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use e2e::backup_manifests::{backup_manifest, cluster_manifest, manifest};
+use e2e::backup_manifests::{backup_manifest, cluster_manifest};
 use e2e::local::LocalUp;
 use e2e::subprocess::{eventually, run};
 use serde_json::{Value, json};
 use test_kit::certificates::{ALWAYS, Leaf, der, params};
-use test_servers::{Minio, PASSWORD, USER};
+use test_servers::{Minio, PASSWORD, USER, manifest};
 use tokio::net::{TcpListener, TcpStream};
 
 use crate::cluster::{binaries, quickstart, wait_until_ready};

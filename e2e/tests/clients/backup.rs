@@ -9,7 +9,7 @@ use e2e::local::LocalUp;
 use e2e::subprocess::run;
 use test_kit::{DEADLINE, within};
 
-use crate::cluster::{binaries, quickstart, root, secret_entry, wait_until_ready};
+use crate::cluster::{binaries, quickstart, root, wait_until_ready};
 use crate::restart::{is_stored, store};
 use crate::rumqttc_checks::Users;
 
@@ -30,7 +30,7 @@ fn shell(up: &LocalUp, dir: &Path, define: &str, commands: &[String]) -> Result<
         ("admin.crt", "fleet-admin", "tls.crt"),
         ("admin.key", "fleet-admin", "tls.key"),
     ] {
-        std::fs::write(dir.join(file), secret_entry(up, secret, key)?)?;
+        std::fs::write(dir.join(file), up.secret(secret, key)?)?;
     }
     let dir = dir.display();
     let at = |broker: &str, command: &String| -> Result<String> {
@@ -69,9 +69,7 @@ pub(crate) fn admin_port(up: &LocalUp, broker: &str) -> Result<u16> {
 pub(crate) fn wait_for_backup(up: &LocalUp, runtime: &tokio::runtime::Runtime) -> Result<()> {
     runtime.block_on(up.until("the backup is waited for", Duration::from_secs(60), async || {
         let object = up.get("mqttcluster", "fleet")?;
-        let conditions = object["status"]["conditions"].as_array().cloned().unwrap_or_default();
-        let aligned = conditions.iter().find(|condition| condition["type"] == "MembersAligned");
-        let reason = aligned.map(|aligned| aligned["reason"].clone()).unwrap_or_default();
+        let reason = &test_servers::condition(&object, "MembersAligned")["reason"];
         ensure!(reason == "BackupAwaited", "MembersAligned: {reason}");
         Ok(())
     }))

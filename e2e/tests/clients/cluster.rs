@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
-use anyhow::{Context, Result};
+use anyhow::Result;
 use e2e::local::LocalUp;
 use serde_json::json;
 
@@ -69,7 +69,7 @@ fn start() -> Result<Running> {
     let manifests = quickstart(dir.path())?;
     let up = ready_in(dir.path(), &manifests)?;
     let file = |secret: &str, key: &str| -> Result<String> {
-        let bytes = secret_entry(&up, secret, key)?;
+        let bytes = up.secret(secret, key)?;
         let path = dir.path().join(format!("{secret}-{key}"));
         std::fs::write(&path, bytes)?;
         Ok(path.to_string_lossy().into_owned())
@@ -90,11 +90,4 @@ fn start() -> Result<Running> {
 pub(crate) fn wait_until_ready(up: &LocalUp) -> Result<()> {
     // The state directory appears a moment after the start.
     test_kit::within(2 * test_kit::DEADLINE).until("all is ready", || up.wait_ready(20))
-}
-
-/// One entry of a Secret that the operator made.
-pub(crate) fn secret_entry(up: &LocalUp, secret: &str, key: &str) -> Result<Vec<u8>> {
-    let object = up.get("secret", secret)?;
-    let text = object["data"][key].as_str().with_context(|| format!("{secret} {key}"))?;
-    Ok(base64::Engine::decode(&base64::engine::general_purpose::STANDARD, text)?)
 }

@@ -15,7 +15,7 @@ use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
-use crate::cluster::{Running, cluster, secret_entry};
+use crate::cluster::{Running, cluster};
 
 const USER: &str = "leaver";
 const MANIFEST: &str = "\
@@ -26,7 +26,7 @@ spec: {clusterRef: {name: fleet}, authentication: {password: {}}}
 ";
 
 async fn dial(running: &Running, broker: usize) -> Result<TlsStream<TcpStream>> {
-    let ca = secret_entry(&running.up, "fleet-ca-bundle", "ca.crt")?;
+    let ca = running.up.secret("fleet-ca-bundle", "ca.crt")?;
     let config = test_kit::certificates::tls_client(&ca, None)?;
     let address = running.up.endpoints("fleet")?[broker];
     let tcp = TcpStream::connect(address).await?;
@@ -37,7 +37,7 @@ async fn dial(running: &Running, broker: usize) -> Result<TlsStream<TcpStream>> 
 
 /// Connects as the user who will be deleted.
 async fn logged_in(running: &Running, broker: usize) -> Result<TlsStream<TcpStream>> {
-    let password = String::from_utf8(secret_entry(&running.up, "leaver-mqtt", "password")?)?;
+    let password = running.up.password("leaver")?;
     let mut stream = dial(running, broker).await?;
     let (client_id, mut connect) = (format!("bare-{broker}"), Vec::new());
     let options = Options::new(&client_id).keep_alive(60);

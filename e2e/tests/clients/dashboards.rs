@@ -17,7 +17,7 @@ use test_kit::http::get;
 
 use crate::alerts::{items, rules, text};
 use crate::backup::admin_port;
-use crate::cluster::{binaries, quickstart, root, secret_entry, wait_until_ready};
+use crate::cluster::{binaries, quickstart, root, wait_until_ready};
 use crate::rumqttc_checks::{Users, telemetry};
 use crate::rumqttc_client::{Options, Version};
 
@@ -46,7 +46,7 @@ impl Prometheus {
         for pod in ["fleet-0", "fleet-1", "fleet-2"] {
             brokers.push(target(&format!("127.0.0.1:{}", admin_port(up, pod)?), "iot", pod));
         }
-        std::fs::write(dir.join("ca.crt"), secret_entry(up, "fleet-ca-bundle", "ca.crt")?)?;
+        std::fs::write(dir.join("ca.crt"), up.secret("fleet-ca-bundle", "ca.crt")?)?;
         let operator = target(operator, "dunlin-system", "operator");
         let configuration = json!({"global": {"scrape_interval": "2s"}, "scrape_configs": [
             {"job_name": "brokers", "scheme": "https", "static_configs": brokers,
@@ -86,8 +86,7 @@ impl Prometheus {
 /// The Secret `factory`, with a new CA.
 fn factory_ca() -> Value {
     let ca = test_kit::certificates::Ca::root("factory").pem;
-    json!({"apiVersion": "v1", "kind": "Secret", "stringData": {"ca.crt": ca},
-        "metadata": {"name": "factory", "labels": {"mqtt.dunlin.io/watch": "true"}}})
+    test_servers::watched_secret("factory", json!({"ca.crt": ca}))
 }
 
 /// Queues a message for an offline client and edits an ACL, so that no histogram is empty.
@@ -168,7 +167,7 @@ fn extension() -> String {
         "binaryData": {"module.wasm": module}});
     let spec = json!({"clusterRef": {"name": "fleet"}, "topics": ["extended"],
         "module": {"configMapRef": {"name": "passes", "key": "module.wasm"}}});
-    format!("{map}\n---\n{}\n", e2e::backup_manifests::manifest("MqttExtension", "passes", spec))
+    format!("{map}\n---\n{}\n", test_servers::manifest("MqttExtension", "passes", spec))
 }
 
 #[test]
@@ -194,7 +193,7 @@ fn every_query_of_dashboards_and_alerts_finds_its_series() -> Result<()> {
     std::fs::write(manifests.join("rule.yaml"), rule)?;
     let schema = json!({"clusterRef": {"name": "fleet"}, "topics": ["checked"],
         "versions": [{"version": 1, "jsonSchema": {"type": "object"}}]});
-    let schema = e2e::backup_manifests::manifest("MqttSchema", "any", schema);
+    let schema = test_servers::manifest("MqttSchema", "any", schema);
     std::fs::write(manifests.join("schema.yaml"), schema.to_string())?;
     std::fs::write(manifests.join("extension.yaml"), extension())?;
     std::fs::copy(root().join("examples/stream/stream.yaml"), manifests.join("stream.yaml"))?;

@@ -8,11 +8,11 @@ use e2e::external_users::{
     SIGNING_KEY, command, manifests, operator, role_names_its_object, secret,
 };
 use e2e::local::LocalUp;
-use e2e::subprocess::run;
-use e2e::tunnel::{Credentials, Tunnel};
+use e2e::tunnel::Tunnel;
 use serde_json::{Value, json};
 
-use crate::cluster::{binaries, ready_in, secret_entry};
+use crate::archives::ctl;
+use crate::cluster::ready_in;
 
 const WITHIN: Duration = Duration::from_secs(60);
 
@@ -20,20 +20,11 @@ fn write(up: &LocalUp, file: &str, manifest: &Value) -> Result<()> {
     Ok(std::fs::write(up.manifests.join(file), serde_yaml::to_string(manifest)?)?)
 }
 
-fn ctl(up: &LocalUp, command: &str) -> Result<String> {
-    let program = binaries().join("mqtt-operator");
-    run(&program.to_string_lossy(), &["ctl", command, "--state", &up.state.to_string_lossy()])
-}
-
 async fn until_reason(up: &LocalUp, kind: &str, name: &str, reason: &str) -> Result<()> {
     up.until(reason, WITHIN, async || {
         let object = up.get(kind, name)?;
-        let mut all = object["status"]["conditions"].as_array().into_iter().flatten();
-        ensure!(
-            all.any(|c| c["type"] == "Ready" && c["reason"] == reason),
-            "{}",
-            test_servers::summary(&object)
-        );
+        let ready = test_servers::condition(&object, "Ready");
+        ensure!(ready["reason"] == reason, "{}", test_servers::summary(&object));
         Ok(())
     })
     .await
@@ -48,15 +39,15 @@ async fn a_name_changes_its_owner(up: &LocalUp, port: u16) -> Result<()> {
     let of = |command, username| json!({"command": command, "username": username});
     command(&mut ada, of("createClient", "valve")).await?;
     command(&mut ada, of("createClient", "gauge")).await?;
-    let user = json!({"apiVersion": "mqtt.dunlin.io/v1alpha1", "kind": "MqttUser",
-        "metadata": {"name": "valve"}, "spec": {"clusterRef": {"name": "fleet"}}});
+    let user =
+        test_servers::manifest("MqttUser", "valve", json!({"clusterRef": {"name": "fleet"}}));
     write(up, "valve.yaml", &user)?;
     until_reason(up, "mqttuser", "valve", "OwnedByAnother").await?;
     command(&mut operator(port).await?, of("deleteClient", "valve")).await?;
     until_reason(up, "mqttuser", "valve", "Enforced").await?;
     command(&mut operator(port).await?, of("getClient", "gauge")).await?;
 
-    let trail = ctl(up, "audit")?;
+    let trail = ctl(up, &["audit"])?;
     let is_named =
         |line: &str| line.contains("MqttUser default/valve") && line.contains("valve.yaml");
     ensure!(trail.lines().any(is_named), "{trail}");
@@ -64,9 +55,7 @@ async fn a_name_changes_its_owner(up: &LocalUp, port: u16) -> Result<()> {
 }
 
 async fn check(up: &LocalUp) -> Result<()> {
-    let credentials =
-        Credentials { ca: secret_entry(up, "fleet-ca-bundle", "ca.crt")?, certificate: None };
-    let tunnel = Tunnel::open(up.endpoints("fleet")?[0], "localhost", &credentials).await?;
+    let tunnel = Tunnel::open(up.endpoints("fleet")?[0], "localhost", &up.trust()?).await?;
     up.until("the token is accepted", WITHIN, async || operator(tunnel.port).await.map(drop))
         .await?;
 
@@ -94,7 +83,7 @@ async fn a_broken_source_shows_until_it_is_removed(up: &LocalUp, port: u16) -> R
     write(up, "fleet.yaml", &fleet)?;
     up.until("the failure shows", WITHIN, async || {
         ensure!(operator(port).await.is_err());
-        for text in [ctl(up, "status")?, up.printed()] {
+        for text in [ctl(up, &["status"])?, up.printed()] {
             ensure!(text.contains(r#"identity provider "staff" failed on fleet-0"#), "{text}");
         }
         Ok(())

@@ -4,11 +4,11 @@ use std::ops::Range;
 use std::path::Path;
 
 use anyhow::{Context, Result, ensure};
-use e2e::backup_manifests::{backup_manifest, cluster_manifest, manifest};
+use e2e::backup_manifests::{backup_manifest, cluster_manifest};
 use e2e::local::LocalUp;
 use e2e::subprocess::run;
 use serde_json::{Value, json};
-use test_servers::{Minio, PASSWORD};
+use test_servers::{Minio, PASSWORD, manifest};
 
 use crate::archives::{S3, Site, at_a_site, ctl, files, says};
 use crate::cluster::wait_until_ready;

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use e2e::subprocess::run_with_input;
 use serde_json::{Value, json};
 
-use crate::cluster::{quickstart, ready_in, root, secret_entry};
+use crate::cluster::{quickstart, ready_in, root};
 use crate::standalone::Standalone;
 
 /// The directory that MQTT.js is installed in.
@@ -54,7 +54,7 @@ fn clients_with_default_settings_return_after_a_short_loss_of_quorum() -> anyhow
     let dir = tempfile::tempdir()?;
     let up = ready_in(dir.path(), &quickstart(dir.path())?)?;
     let ca = dir.path().join("ca.crt");
-    std::fs::write(&ca, secret_entry(&up, "fleet-ca-bundle", "ca.crt")?)?;
+    std::fs::write(&ca, up.secret("fleet-ca-bundle", "ca.crt")?)?;
     let mut brokers = Vec::new();
     for thread in std::fs::read_dir(format!("/proc/{}/task", up.pid()))? {
         let children = std::fs::read_to_string(thread?.path().join("children")).unwrap_or_default();
@@ -63,7 +63,7 @@ fn clients_with_default_settings_return_after_a_short_loss_of_quorum() -> anyhow
     assert_eq!(brokers.len(), 3);
     let urls =
         up.endpoints("fleet")?.into_iter().map(|it| format!("mqtts://localhost:{}", it.port()));
-    let password = String::from_utf8(secret_entry(&up, "pump-17-mqtt", "password")?)?;
+    let password = up.password("pump-17")?;
     let settings = json!({
     "urls": Vec::from_iter(urls),
     "ca": ca,

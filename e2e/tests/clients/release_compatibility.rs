@@ -5,11 +5,12 @@ use std::fs;
 use std::path::Path;
 
 use anyhow::{Result, ensure};
-use e2e::backup_manifests::{cluster_manifest, manifest};
+use e2e::backup_manifests::cluster_manifest;
 use e2e::local::LocalUp;
 use e2e::subprocess::run;
 use serde_json::{Value, json};
 use test_kit::{DEADLINE, within};
+use test_servers::manifest;
 
 use crate::cluster::{binaries, quickstart, ready_in};
 use crate::rumqttc_checks::{Users, telemetry};

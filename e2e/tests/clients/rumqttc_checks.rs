@@ -2,12 +2,14 @@
 
 use std::net::SocketAddr;
 use std::sync::PoisonError;
+use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use e2e::local::LocalUp;
+use e2e::qos2_traffic::{Endpoint, Exchange};
 use e2e::tunnel::Credentials;
 
-use crate::cluster::{cluster, secret_entry};
+use crate::cluster::cluster;
 use crate::rumqttc_client::{Client, Options, Version};
 
 /// The quickstart's two users, on any of its brokers.
@@ -20,16 +22,11 @@ pub(crate) struct Users {
 
 impl Users {
     pub(crate) fn of(up: &LocalUp) -> Result<Self> {
-        let ca = secret_entry(up, "fleet-ca-bundle", "ca.crt")?;
-        let certificate = (
-            secret_entry(up, "control-room-mqtt", "tls.crt")?,
-            secret_entry(up, "control-room-mqtt", "tls.key")?,
-        );
         Ok(Self {
             brokers: up.endpoints("fleet")?,
-            password: String::from_utf8(secret_entry(up, "pump-17-mqtt", "password")?)?,
-            pump: Credentials { ca: ca.clone(), certificate: None },
-            control_room: Credentials { ca, certificate: Some(certificate) },
+            password: up.password("pump-17")?,
+            pump: up.trust()?,
+            control_room: Credentials { ca: up.trust()?.ca, ..up.certificate("control-room")? },
         })
     }
 
@@ -68,6 +65,32 @@ impl Users {
         options: Options<'_>,
     ) -> Result<Client> {
         Client::connect(self.brokers[broker], &self.control_room, options).await
+    }
+
+    /// Starts QoS 2 traffic from the pump to the control room. Each of them gets an address for
+    /// every numbered connection attempt, and reconnects after `pause`.
+    pub(crate) async fn exchange(
+        &self,
+        pump_at: impl Fn(usize) -> SocketAddr + Send + 'static,
+        control_room_at: impl Fn(usize) -> SocketAddr + Send + 'static,
+        pause: Duration,
+    ) -> Result<Exchange> {
+        let endpoint = |address, credentials: &Credentials, login| {
+            Ok(Endpoint {
+                address,
+                server_name: "localhost".into(),
+                credentials: credentials.clone(),
+                login,
+            })
+        };
+        let (pump, control_room) = (self.pump.clone(), self.control_room.clone());
+        let login = ("pump-17".to_owned(), self.password.clone());
+        Exchange::start(
+            move |attempt| endpoint(control_room_at(attempt), &control_room, None),
+            move |attempt| endpoint(pump_at(attempt), &pump, Some(login.clone())),
+            pause,
+        )
+        .await
     }
 }
 

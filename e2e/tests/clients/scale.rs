@@ -5,30 +5,17 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use e2e::local::LocalUp;
-use e2e::qos2_traffic::{Endpoint, Endpoints, Exchange};
-use e2e::tunnel::Credentials;
 
-use crate::cluster::{quickstart, ready_in, secret_entry};
+use crate::cluster::{quickstart, ready_in};
+use crate::rumqttc_checks::Users;
 
 const PAUSE: Duration = Duration::from_millis(20);
 const FLOWS_WITHIN: Duration = Duration::from_secs(60);
 
 /// Tries one broker after the other.
-fn in_turn(
-    brokers: &[SocketAddr],
-    credentials: Credentials,
-    login: Option<(String, String)>,
-) -> impl Endpoints + use<> {
+fn in_turn(brokers: &[SocketAddr]) -> impl Fn(usize) -> SocketAddr + use<> {
     let brokers = brokers.to_vec();
-    move |attempt: usize| {
-        let (address, server_name) = (brokers[attempt % brokers.len()], "localhost".to_owned());
-        Ok(Endpoint {
-            address,
-            server_name,
-            credentials: credentials.clone(),
-            login: login.clone(),
-        })
-    }
+    move |attempt| brokers[attempt % brokers.len()]
 }
 
 fn edit(up: &LocalUp, from: &str, to: &str) -> Result<()> {
@@ -51,20 +38,12 @@ async fn brokers(up: &LocalUp, count: usize) -> Result<()> {
 
 async fn messages_arrive_once(up: &LocalUp) -> Result<()> {
     brokers(up, 9).await?;
-    let ca = secret_entry(up, "fleet-ca-bundle", "ca.crt")?;
-    let certificate = Some((
-        secret_entry(up, "control-room-mqtt", "tls.crt")?,
-        secret_entry(up, "control-room-mqtt", "tls.key")?,
-    ));
-    let password = String::from_utf8(secret_entry(up, "pump-17-mqtt", "password")?)?;
     // Prefer the last brokers, so that scaling down disconnects their clients.
     let mut brokers_of_clients = up.endpoints("fleet")?;
     brokers_of_clients.reverse();
-    let receiving = in_turn(&brokers_of_clients, Credentials { ca: ca.clone(), certificate }, None);
+    let receiving = in_turn(&brokers_of_clients);
     brokers_of_clients.rotate_left(1);
-    let login = Some(("pump-17".to_owned(), password));
-    let sending = in_turn(&brokers_of_clients, Credentials { ca, certificate: None }, login);
-    let exchange = Exchange::start(receiving, sending, PAUSE).await?;
+    let exchange = Users::of(up)?.exchange(in_turn(&brokers_of_clients), receiving, PAUSE).await?;
     exchange.flowing(FLOWS_WITHIN).await?;
     edit(up, "replicas: 9", "replicas: 3")?;
     brokers(up, 3).await?;

@@ -11,7 +11,7 @@ use e2e::subprocess::run;
 use serde_json::{Value, json};
 
 use crate::backup::{admin, wait_for_backup};
-use crate::cluster::{binaries, quickstart, secret_entry, wait_until_ready};
+use crate::cluster::{binaries, quickstart, wait_until_ready};
 use crate::restart::{is_stored, store};
 use crate::rumqttc_checks::{Users, telemetry};
 use crate::rumqttc_client::Version;
@@ -62,7 +62,7 @@ fn write(operator: &Path, dir: &Path, level: Option<u16>) -> Result<()> {
     if run(&operator.to_string_lossy(), &["ctl", "--help"]).is_ok() {
         ctl(operator, &up, "backup", &dir.join("archive.backup"))?;
     }
-    fs::write(dir.join("password"), secret_entry(&up, "pump-17-mqtt", "password")?)?;
+    fs::write(dir.join("password"), up.secret("pump-17-mqtt", "password")?)?;
     Ok(())
 }
 
@@ -74,8 +74,8 @@ fn ctl(operator: &Path, up: &LocalUp, command: &str, file: &Path) -> Result<Stri
 /// The cluster has everything of `state`: messages, the session, the password and the CA.
 fn has_everything(up: &LocalUp, [password, ca]: &[Vec<u8>; 2]) -> Result<()> {
     wait_until_ready(up)?;
-    ensure!(secret_entry(up, "pump-17-mqtt", "password")? == *password, "another password");
-    let bundle = String::from_utf8(secret_entry(up, "fleet-ca-bundle", "ca.crt")?)?;
+    ensure!(up.secret("pump-17-mqtt", "password")? == *password, "another password");
+    let bundle = String::from_utf8(up.secret("fleet-ca-bundle", "ca.crt")?)?;
     ensure!(bundle.contains(std::str::from_utf8(ca)?), "another CA");
     let found = tokio::runtime::Runtime::new()?.block_on(async {
         let people = Users::of(up)?;

@@ -7,14 +7,14 @@ use anyhow::{Context as _, Result, ensure};
 use e2e::device::{Device, Identity};
 use e2e::local::LocalUp;
 use e2e::subprocess::eventually;
-use e2e::tunnel::{Credentials, Tunnel};
+use e2e::tunnel::Credentials;
 use jiff::Timestamp;
 use rumqttc::v5::mqttbytes::v5::SubscribeReasonCode;
 use serde_json::json;
 use test_kit::authorisation::manifest;
 
 use super::{Ctl, WITHIN};
-use crate::cluster::{ready_in, secret_entry};
+use crate::cluster::ready_in;
 
 const EXPECTED: &str = "- user: pump-1\n  allow: [{publish: t/pump-1}, {subscribe: c/pump-1}]\n  deny: [{publish: t/pump-2}, {publish: t/pump-1, retain: true}]\n";
 
@@ -78,21 +78,11 @@ fn validate_checks_manifests_and_expectations_without_a_cluster() -> Result<()> 
     ctl.says(line, 1, &["error: acl.yaml:", "Fix the errors"]).map(drop)
 }
 
-async fn connect(
-    up: &LocalUp,
-    broker: usize,
-    id: &str,
-    password: &str,
-) -> Result<(Device, Tunnel)> {
-    let with = Credentials { ca: secret_entry(up, "pump-1-mqtt", "ca.crt")?, certificate: None };
-    let tunnel = Tunnel::open(up.endpoints("fleet")?[broker], "localhost", &with).await?;
+async fn connect(up: &LocalUp, broker: usize, id: &str, password: &str) -> Result<Device> {
+    let with = Credentials { ca: up.secret("pump-1-mqtt", "ca.crt")?, certificate: None };
     let who =
         Identity { client_id: id, login: Some(("pump-1", password)), session_expiry_seconds: 600 };
-    Ok((Device::connect(tunnel.port, who).await?, tunnel))
-}
-
-fn password(up: &LocalUp) -> Result<String> {
-    Ok(String::from_utf8(secret_entry(up, "pump-1-mqtt", "password")?)?)
+    Device::secure(up.endpoints("fleet")?[broker], "localhost", &with, who).await
 }
 
 #[test]
@@ -105,22 +95,20 @@ fn imported_users_are_exported_previewed_and_rotated() -> Result<()> {
         let file = dir.path().join("factory/credentials.csv");
         ensure!(file.metadata()?.permissions().mode() & 0o777 == 0o600);
         ensure!(
-            std::fs::read_to_string(file)?.contains(&format!("\"pump-1\",\"{}\"", password(&up)?))
+            std::fs::read_to_string(file)?
+                .contains(&format!("\"pump-1\",\"{}\"", up.password("pump-1")?))
         );
         ctl.says("users export factory --all", 2, &["not an empty directory"])?;
         let mut devices = Vec::new();
         for (broker, id) in ["awake", "asleep"].into_iter().enumerate() {
             let mut device = eventually("it connects", WITHIN, async || {
-                connect(&up, broker, id, &password(&up)?).await
+                connect(&up, broker, id, &up.password("pump-1")?).await
             })
             .await?;
-            ensure!(matches!(
-                device.0.subscribe("c/pump-1").await?,
-                SubscribeReasonCode::Success(_)
-            ));
+            ensure!(matches!(device.subscribe("c/pump-1").await?, SubscribeReasonCode::Success(_)));
             devices.push(device);
         }
-        devices.pop().context("two devices")?.0.leave().await;
+        devices.pop().context("two devices")?.leave().await;
         up.until("only two never connected", WITHIN, async || {
             let listed = ctl.says("users list --never-connected", 0, &["pump-2", "PMP_003"])?;
             ensure!(!listed.contains("pump-1"), listed);
@@ -165,16 +153,16 @@ async fn preview(ctl: &Ctl) -> Result<()> {
     ctl.says("can pump-1 publish t/pump-1 --retain", 1, &[]).map(drop)
 }
 
-async fn rotate(ctl: &Ctl, up: &LocalUp, mut awake: (Device, Tunnel)) -> Result<()> {
-    let (file, old) = (ctl.dir().join("manifests/users.yaml"), password(up)?);
+async fn rotate(ctl: &Ctl, up: &LocalUp, mut awake: Device) -> Result<()> {
+    let (file, old) = (ctl.dir().join("manifests/users.yaml"), up.password("pump-1")?);
     let users = std::fs::read_to_string(&file)?;
     let until = |year| {
         users.replacen("spec: {", &format!("spec: {{passwordRotation: {{revision: 1, overlapUntil: '{year}-01-01T00:00:00Z'}}, "), 1)
     };
     std::fs::write(&file, until(2100))?;
     let mut moved = eventually("the new password works", WITHIN, async || {
-        ensure!(password(up)? != old);
-        connect(up, 2, "moved", &password(up)?).await
+        ensure!(up.password("pump-1")? != old);
+        connect(up, 2, "moved", &up.password("pump-1")?).await
     })
     .await?;
     let mut late = connect(up, 2, "late", &old).await?;
@@ -185,15 +173,15 @@ async fn rotate(ctl: &Ctl, up: &LocalUp, mut awake: (Device, Tunnel)) -> Result<
         Ok(())
     })
     .await?;
-    awake.0.subscribe("c/pump-1").await?;
+    awake.subscribe("c/pump-1").await?;
     std::fs::write(ctl.dir().join("edit.yaml"), until(2020))?;
     ctl.soon_says("diff -f edit.yaml", 0, &["be disconnected: 2", "Connect with a credential"])
         .await?;
     std::fs::write(&file, until(2020))?;
-    awake.0.until_closed(WITHIN).await?;
-    late.0.until_closed(WITHIN).await?;
+    awake.until_closed(WITHIN).await?;
+    late.until_closed(WITHIN).await?;
     ensure!(connect(up, 2, "late", &old).await.is_err());
-    moved.0.subscribe("c/pump-1").await.map(drop)
+    moved.subscribe("c/pump-1").await.map(drop)
 }
 
 #[test]
@@ -220,22 +208,22 @@ fn a_rotation_waits_for_the_feature_level_and_ends_at_its_deadline() -> Result<(
         .await
     };
     tokio::runtime::Runtime::new()?.block_on(async {
-        let old = password(&up)?;
+        let old = up.password("pump-1")?;
         rotate_until("2100-01-01T00:00:00Z".parse()?)?;
         status_has("requires feature level 10: upgrade", true).await?;
-        ensure!(password(&up)? == old);
+        ensure!(up.password("pump-1")? == old);
         connect(&up, 0, "early", &old).await?;
         std::fs::write(&cluster, spec)?;
         status_has("also valid until 2100-01-01T00:00:00Z", true).await?;
-        let new = password(&up)?;
+        let new = up.password("pump-1")?;
         let mut moved =
             eventually("it connects", WITHIN, async || connect(&up, 0, "moved", &new).await)
                 .await?;
         let mut late = connect(&up, 0, "late", &old).await?;
         rotate_until(Timestamp::from_second(Timestamp::now().as_second() + 5)?)?;
-        late.0.until_closed(WITHIN).await?;
+        late.until_closed(WITHIN).await?;
         ensure!(connect(&up, 0, "late", &old).await.is_err());
         status_has("PasswordOverlap", false).await?;
-        moved.0.subscribe("c/pump-1").await.map(drop)
+        moved.subscribe("c/pump-1").await.map(drop)
     })
 }

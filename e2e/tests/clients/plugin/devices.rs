@@ -1,39 +1,33 @@
 //! Tests `devices`, `why device/NAME` and the example for alerts.
 
-use std::io::{BufReader, Write as _};
-use std::net::TcpListener;
 use std::sync::mpsc;
 
 use anyhow::{Context, Result};
 use e2e::local::LocalUp;
 use serde_json::Value;
-use test_kit::http::HttpMessage;
+use test_servers::Web;
 
 use super::{Ctl, WITHIN};
 use crate::cluster::binaries;
 
 const EXAMPLES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../examples");
 
-/// Starts a webhook, and returns its URL and the bodies that it receives.
-fn webhook() -> Result<(String, mpsc::Receiver<Value>)> {
-    let (listener, (sender, bodies)) = (TcpListener::bind("127.0.0.1:0")?, mpsc::sync_channel(16));
-    let url = format!("http://{}/", listener.local_addr()?);
-    std::thread::spawn(move || {
-        for mut stream in listener.incoming().flatten() {
-            let Ok(request) = HttpMessage::read(&mut BufReader::new(&stream)) else { continue };
-            let _ = stream.write_all(b"HTTP/1.1 204 No Content\r\nconnection: close\r\n\r\n");
-            serde_json::from_str(&request.text()).into_iter().for_each(|it| drop(sender.send(it)));
-        }
+/// Starts a webhook, and returns it and the bodies that it receives.
+fn webhook() -> (Web, mpsc::Receiver<Value>) {
+    let (sender, bodies) = mpsc::sync_channel(16);
+    let web = Web::start(move |request| {
+        serde_json::from_str(&request.body).into_iter().for_each(|it| drop(sender.send(it)));
+        (204, String::new())
     });
-    Ok((url, bodies))
+    (web, bodies)
 }
 
 #[tokio::test]
 async fn the_alert_example_calls_its_webhook_and_why_follows_the_device() -> Result<()> {
-    let (dir, (url, bodies)) = (tempfile::tempdir()?, webhook()?);
+    let (dir, (web, bodies)) = (tempfile::tempdir()?, webhook());
     let read = |name: &str| std::fs::read_to_string(format!("{EXAMPLES}/{name}.yaml"));
     let example = read("alerts/alerts")?
-        .replace("https://alerts.example.com/devices", &url)
+        .replace("https://alerts.example.com/devices", &web.url("/"))
         .replace("seconds: 300", "seconds: 2")
         .replace("replicas: 3", "replicas: 1");
     let (file, ctl) = (dir.path().join("all.yaml"), Ctl(dir.path().join("state")));

@@ -5,7 +5,7 @@ use base64::Engine as _;
 use e2e::subprocess::run;
 
 use super::check;
-use crate::cluster::{binaries, secret_entry};
+use crate::cluster::binaries;
 
 #[test]
 fn the_status_and_why_commands_describe_a_healthy_cluster() -> Result<()> {
@@ -65,7 +65,7 @@ fn logs_are_merged_by_time_and_followed() -> Result<()> {
 fn a_report_holds_no_secret_of_the_cluster() -> Result<()> {
     check(async |ctl, up| {
         // A careless device gets its password into a broker's log.
-        let password = String::from_utf8(secret_entry(up, "pump-17-mqtt", "password")?)?;
+        let password = up.password("pump-17")?;
         ctl.logs_denial("fleet-1", &format!("leak/{password}")).await?;
         let written = ctl.json("report")?;
         let name = written["file"].as_str().context("a file")?;

@@ -4,11 +4,10 @@ use std::os::unix::fs::PermissionsExt as _;
 
 use anyhow::{Context as _, Result, ensure};
 use e2e::local::LocalUp;
-use e2e::tunnel::Credentials;
 use serde_json::{Value, json};
 
 use super::Ctl;
-use crate::cluster::{quickstart, ready_in, secret_entry};
+use crate::cluster::{quickstart, ready_in};
 use crate::rumqttc_checks::{Users, telemetry};
 use crate::rumqttc_client::{Client, Options, Version};
 
@@ -55,7 +54,6 @@ fn users_of_every_origin_are_audited_exported_and_forgotten() -> Result<()> {
 
 /// Connects with a durable session and a will.
 async fn log_in(up: &LocalUp, name: &str, password: &str) -> Result<Client> {
-    let ca = secret_entry(up, "fleet-ca-bundle", "ca.crt")?;
     let options = Options {
         version: Version::V5,
         client_id: "phone",
@@ -63,8 +61,7 @@ async fn log_in(up: &LocalUp, name: &str, password: &str) -> Result<Client> {
         keeps_session: true,
         will: (name == "ann").then_some(("fleet/news", "will")),
     };
-    Client::connect(up.endpoints("fleet")?[1], &Credentials { ca, certificate: None }, options)
-        .await
+    Client::connect(up.endpoints("fleet")?[1], &up.trust()?, options).await
 }
 
 async fn changes_and_refusals_are_audited(ctl: &Ctl, up: &LocalUp) -> Result<()> {

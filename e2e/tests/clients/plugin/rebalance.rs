@@ -6,12 +6,12 @@ use std::net::SocketAddr;
 use anyhow::{Result, ensure};
 use e2e::idle_clients::IdleClients;
 use e2e::local::LocalUp;
-use e2e::qos2_traffic::{Endpoint, Exchange};
-use e2e::tunnel::Credentials;
+use e2e::qos2_traffic::Exchange;
 use tokio::sync::watch;
 
 use super::{Ctl, WITHIN};
-use crate::cluster::{quickstart, ready_in, secret_entry};
+use crate::cluster::{quickstart, ready_in};
+use crate::rumqttc_checks::Users;
 
 /// Picks one of its brokers at random, as a Service does.
 #[derive(Clone)]
@@ -26,28 +26,12 @@ impl Service {
 
 /// Messages of QoS 2 between two durable sessions, and then 90 idle clients.
 async fn clients(up: &LocalUp, service: &Service) -> Result<(Exchange, IdleClients)> {
-    let ca = secret_entry(up, "fleet-ca-bundle", "ca.crt")?;
-    let entry = |key| secret_entry(up, "control-room-mqtt", key);
-    let certificate = Some((entry("tls.crt")?, entry("tls.key")?));
-    let room = Credentials { ca: ca.clone(), certificate };
-    let password = String::from_utf8(secret_entry(up, "pump-17-mqtt", "password")?)?;
-    let ways = |credentials: Credentials, login: Option<(String, String)>| {
-        let service = service.clone();
-        move |_: usize| {
-            let (credentials, login) = (credentials.clone(), login.clone());
-            Ok(Endpoint {
-                address: service.pick(),
-                server_name: "localhost".into(),
-                credentials,
-                login,
-            })
-        }
-    };
-    let pump = ways(Credentials { ca, certificate: None }, Some(("pump-17".into(), password)));
+    let pick = |service: Service| move |_| service.pick();
     let pause = std::time::Duration::from_millis(50);
-    let exchange = Exchange::start(ways(room.clone(), None), pump, pause).await?;
+    let exchange =
+        Users::of(up)?.exchange(pick(service.clone()), pick(service.clone()), pause).await?;
     exchange.flowing(WITHIN).await?;
-    let service = service.clone();
+    let (room, service) = (up.certificate("control-room")?, service.clone());
     Ok((exchange, IdleClients::start(90, "localhost", &room, move || service.pick())?))
 }
 

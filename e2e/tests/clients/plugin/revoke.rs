@@ -5,11 +5,11 @@ use std::process::Command;
 use anyhow::{Context as _, Result, ensure};
 use e2e::device::{Device, Identity, refusal};
 use e2e::local::LocalUp;
-use e2e::tunnel::{Credentials, Tunnel};
+use e2e::tunnel::Credentials;
 use rumqttc::v5::mqttbytes::v5::{ConnectReturnCode, DisconnectReasonCode};
 
 use super::{Ctl, WITHIN};
-use crate::cluster::{binaries, quickstart, secret_entry, wait_until_ready};
+use crate::cluster::{binaries, quickstart, wait_until_ready};
 
 /// Continues the quickstart's MqttCluster.
 const WITH_CRL: &str = "  tls:\n    revocation:\n      crl: {}\n";
@@ -44,25 +44,20 @@ fn certificates_are_revoked_by_user_file_serial_spec_and_deletion_and_stay_so() 
 
 /// The current credentials in the Secret of `control-room`.
 fn held(up: &LocalUp) -> Result<Credentials> {
-    let entry = |key| secret_entry(up, "control-room-mqtt", key);
-    Ok(Credentials {
-        ca: entry("ca.crt")?,
-        certificate: Some((entry("tls.crt")?, entry("tls.key")?)),
-    })
+    up.certificate("control-room")
 }
 
 fn chain(credentials: &Credentials) -> &[u8] {
     credentials.certificate.as_ref().map_or(&[], |pair| pair.0.as_slice())
 }
 
-async fn connect(up: &LocalUp, broker: usize, with: &Credentials) -> Result<(Device, Tunnel)> {
-    let tunnel = Tunnel::open(up.endpoints("fleet")?[broker], "localhost", with).await?;
+async fn connect(up: &LocalUp, broker: usize, with: &Credentials) -> Result<Device> {
     let client_id = &format!("device-{broker}");
     let who = Identity { client_id, login: None, session_expiry_seconds: 0 };
-    Ok((Device::connect(tunnel.port, who).await?, tunnel))
+    Device::secure(up.endpoints("fleet")?[broker], "localhost", with, who).await
 }
 
-async fn is_sent_away((mut device, _tunnel): (Device, Tunnel)) -> Result<()> {
+async fn is_sent_away(mut device: Device) -> Result<()> {
     let reason = device.until_closed(WITHIN).await?;
     ensure!(reason == Some(DisconnectReasonCode::AdministrativeAction), "{reason:?}");
     Ok(())
@@ -98,7 +93,7 @@ async fn openssl_says(ctl: &Ctl, up: &LocalUp, with: &Credentials, part: &str) -
     up.until(part, WITHIN, async || {
         let output =
             Command::new("openssl").args(line.split(' ')).current_dir(ctl.dir()).output()?;
-        let said = String::from_utf8([output.stdout, output.stderr].concat())?;
+        let said = test_kit::printed(&output);
         ensure!(said.contains(part), "{said}");
         Ok(())
     })
@@ -109,7 +104,7 @@ fn bad_input_is_named(ctl: &Ctl, up: &LocalUp) -> Result<()> {
     std::fs::write(ctl.dir().join("root.crt"), held(up)?.ca)?;
     std::fs::write(ctl.dir().join("notes.txt"), "no certificate")?;
     for name in ["admin", "server", "peer-0"] {
-        let chain = secret_entry(up, &format!("fleet-{name}"), "tls.crt")?;
+        let chain = up.secret(&format!("fleet-{name}"), "tls.crt")?;
         std::fs::write(ctl.dir().join(format!("{name}.crt")), chain)?;
     }
     for (line, said) in [

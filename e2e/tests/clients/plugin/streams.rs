@@ -1,8 +1,8 @@
 //! Tests the `stream` commands and MqttStream with real brokers.
 
 use anyhow::{Result, ensure};
-use e2e::backup_manifests::manifest;
 use serde_json::json;
+use test_servers::manifest;
 
 use super::{Ctl, check};
 

@@ -114,8 +114,7 @@ fn object(kind: &str, name: &str, mut spec: Value) -> Value {
     if kind != "Cluster" {
         spec["clusterRef"] = json!({"name": "fleet"});
     }
-    json!({"apiVersion": "mqtt.dunlin.io/v1alpha1", "kind": format!("Mqtt{kind}"),
-        "metadata": {"name": name}, "spec": spec})
+    test_servers::manifest(&format!("Mqtt{kind}"), name, spec)
 }
 
 fn fields(yaml: &str) -> Result<Value> {
