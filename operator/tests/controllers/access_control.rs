@@ -192,8 +192,7 @@ async fn users_and_rules_without_a_cluster_are_reported_and_cost_nothing_until_i
     world
         .until("a while has passed", |_| started.elapsed() > std::time::Duration::from_secs(50))
         .await;
-    let passes =
-        running.metrics.reconcile_seconds.with_label_values(&["rights"]).get_sample_count();
+    let passes = running.passes("rights");
     assert!(passes < 20, "{passes} passes");
     world.apply_quickstart();
     world.until("the cluster is there", World::is_all_ready).await;

@@ -235,11 +235,7 @@ impl World {
             let mut unready = Vec::new();
             for (group, version, kind) in KINDS.iter().filter(|kind| kind.0 == "mqtt.dunlin.io") {
                 for object in self.list(group, version, kind).await {
-                    let conditions = object.data["status"]["conditions"].as_array().cloned();
-                    let is_ready = conditions.into_iter().flatten().any(|condition| {
-                        condition["type"] == "Ready" && condition["status"] == "True"
-                    });
-                    if !is_ready {
+                    if test_servers::condition(&object.data, "Ready")["status"] != "True" {
                         let mut object = json!(object);
                         object["kind"] = json!(kind);
                         unready.push(test_servers::summary(&object));

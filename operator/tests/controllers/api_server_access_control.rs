@@ -58,7 +58,7 @@ impl World {
     }
 
     /// The brokers' record of a user.
-    fn record(&self, name: &str) -> Option<Record> {
+    pub(crate) fn record(&self, name: &str) -> Option<Record> {
         self.brokers.policy().get(&RecordKey::client(name)).map(|record| Record::clone(record))
     }
 

@@ -19,6 +19,7 @@ use operator::backup::manual::{Platform, prepare_restore, run_now};
 use operator_api::latest::MqttCluster;
 use operator_pki::SecretData;
 use serde_json::{Value, json};
+use test_servers::manifest;
 use tokio::process::{Child, Command};
 
 use super::api_server::{World, clients, wait};
@@ -43,17 +44,12 @@ fn api(world: &World, kind: &str) -> Api<DynamicObject> {
     Api::namespaced_with(world.client.clone(), &world.namespace, &ApiResource::from_gvk(&kind))
 }
 
-fn manifest(kind: &str, name: &str, spec: &Value) -> Value {
-    json!({"apiVersion": "mqtt.dunlin.io/v1alpha1", "kind": kind, "metadata": {"name": name},
-        "spec": spec})
-}
-
 async fn put(world: &World, kind: &str, name: &str, mut spec: Value) {
     match kind {
         "MqttCluster" => spec["version"] = json!("0.1.0"),
         _ => spec["clusterRef"] = json!({"name": "fleet"}),
     }
-    let patch = Patch::Apply(manifest(kind, name, &spec));
+    let patch = Patch::Apply(manifest(kind, name, spec));
     api(world, kind).patch(name, &PatchParams::apply("test"), &patch).await.expect("applied");
 }
 
@@ -123,7 +119,7 @@ async fn broker(world: &World, founded_from: &str) -> Broker {
         write(at("s/secrets/fleet-ca").join(key), content);
     }
     let spec = json!({"version": "0.1.0", "replicas": 1, "foundedFrom": founded_from});
-    write(at("m/fleet.json"), manifest("MqttCluster", "fleet", &spec).to_string());
+    write(at("m/fleet.json"), manifest("MqttCluster", "fleet", spec).to_string());
     let mut up = Command::new(OPERATOR);
     up.args(["local", "up", "-f", "m", "--state", "s"]).current_dir(&dir).stdout(Stdio::null());
     up.arg(format!("--listener-port-base={}", test_kit::free_port()));

@@ -1,6 +1,6 @@
 //! The credentials of deleted users and the plugin's `orphans` commands, on a real API server.
 
-use broker_policy::{Record, RecordKey};
+use broker_policy::RecordKey;
 use broker_revocation::Reason;
 use k8s_openapi::api::core::v1::{Namespace, Secret};
 use kube::Client;
@@ -30,16 +30,12 @@ async fn orphans(world: &World, line: &str) -> String {
     command.arg("--kubeconfig").arg(test_kit::kubeconfig().unwrap());
     command.args(["-n", &world.namespace, "orphans"]).args(line.split(' '));
     let output = command.output().await.unwrap();
-    String::from_utf8([output.stdout, output.stderr].concat()).unwrap()
+    test_kit::printed(&output)
 }
 
 async fn orphan_count(world: &World) -> usize {
     let params = ListParams::default().labels("app.kubernetes.io/name=mqtt-orphaned-credentials");
     world.api::<Secret>().list(&params).await.unwrap().items.len()
-}
-
-fn record(world: &World, username: &str) -> Option<Record> {
-    world.brokers.policy().get(&RecordKey::client(username)).map(|it| Record::clone(it))
 }
 
 /// What a device has of a user's Secret.
@@ -65,7 +61,7 @@ async fn recreate(world: &World, name: &str) {
 #[tokio::test]
 async fn on_a_real_api_server_pruned_users_get_their_credentials_back_only_by_a_restore() {
     let Some((world, running)) = ready("pruned").await else { return };
-    let records = || USERS.map(|name| record(&world, name));
+    let records = || USERS.map(|name| world.record(name));
     let secrets = async || [held(world.api(), USERS[0]).await, held(world.api(), USERS[1]).await];
     let before = (records(), secrets().await);
     for name in USERS {
@@ -115,7 +111,7 @@ async fn on_a_real_api_server_a_purge_revokes_and_orphaned_credentials_expire() 
 #[tokio::test]
 async fn on_a_real_api_server_a_secret_left_by_cascade_orphan_is_adopted_by_a_restore() {
     let Some((world, running)) = ready("cascade").await else { return };
-    let before = record(&world, "pump-1");
+    let before = world.record("pump-1");
     delete(&world, "pump-1", DeleteParams::orphan()).await;
     // The Secret alone is enough.
     assert!(orphans(&world, "purge credentials/pump-1").await.starts_with("purged"));
@@ -125,14 +121,14 @@ async fn on_a_real_api_server_a_secret_left_by_cascade_orphan_is_adopted_by_a_re
     let output = orphans(&world, "restore pump-1").await;
     assert!(output.contains(" restored\n"), "{output}");
     world.until_ready().await;
-    assert_eq!(record(&world, "pump-1"), before);
+    assert_eq!(world.record("pump-1"), before);
     running.stop().await;
 }
 
 #[tokio::test]
 async fn on_a_real_api_server_a_recreated_user_with_the_same_provided_password_keeps_its_hash() {
     let Some((world, running)) = ready("rehash").await else { return };
-    let (before, [password, ..]) = (record(&world, "pump-1"), held(world.api(), "pump-1").await);
+    let (before, [password, ..]) = (world.record("pump-1"), held(world.api(), "pump-1").await);
     for (secret, password) in [("same", password), ("other", json!(encoded(b"another")))] {
         delete(&world, "pump-1", DeleteParams::foreground()).await;
         let metadata = json!({"name": secret, "labels": {"mqtt.dunlin.io/watch": "true"}});
@@ -143,7 +139,7 @@ async fn on_a_real_api_server_a_recreated_user_with_the_same_provided_password_k
         create(world.api::<MqttUser>(), json!({"metadata": {"name": "pump-1"}, "spec": spec}))
             .await;
         world.until_ready().await;
-        assert_eq!(record(&world, "pump-1") == before, secret == "same");
+        assert_eq!(world.record("pump-1") == before, secret == "same");
     }
     running.stop().await;
 }

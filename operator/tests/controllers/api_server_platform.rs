@@ -106,10 +106,8 @@ async fn the_memory_limit_of_a_limit_range_counts_and_a_refused_spec_stalls_unti
     create(world.api::<MqttCluster>(), json!({"metadata": {"name": "fleet"}, "spec": spec})).await;
     let running = world.start();
     let until = async |type_: &str, reason: Option<&str>| {
-        let holds = |cluster: &Value| {
-            let mut conditions = cluster["status"]["conditions"].as_array().into_iter().flatten();
-            conditions.find(|it| it["type"] == type_).and_then(|it| it["reason"].as_str()) == reason
-        };
+        let holds =
+            |cluster: &Value| test_servers::condition(cluster, type_)["reason"].as_str() == reason;
         until_object(type_, world.api::<MqttCluster>(), "fleet", holds).await;
     };
     until("QueuesFit", Some("MemoryTooSmall")).await;

@@ -29,7 +29,7 @@ async fn everything_else_goes_on(world: &World) {
     world.delete(&world.user_path("pump-1"));
     world.until_deleted(&world.user_path("pump-1")).await;
     assert!(world.deleted_pods().is_empty(), "nothing is a reason to replace a broker");
-    world.server.put(&world.cluster_path(), |cluster| cluster["spec"]["version"] = json!("0.2.0"));
+    world.set_spec("version", json!("0.2.0"));
     let versions = |cluster: &Value| cluster["status"]["version"].clone();
     world.until("the upgrade is through", |world| versions(&world.cluster()) == "0.2.0").await;
 }
@@ -124,9 +124,7 @@ async fn an_external_ca_stays_in_effect_after_its_secret_is_deleted() {
         given["metadata"]["labels"] = json!({"mqtt.dunlin.io/watch": "true"});
         given["data"] = data;
     });
-    world.server.put(&world.cluster_path(), |cluster| {
-        cluster["spec"]["tls"] = json!({"authority": {"secretName": "given"}});
-    });
+    world.set_spec("tls", json!({"authority": {"secretName": "given"}}));
     world
         .until("it is taken", |world| {
             World::is_ready(&world.cluster()) && world.cluster()["metadata"]["generation"] == 2

@@ -38,14 +38,12 @@ impl World {
     /// Sets the operator's clock, and waits until both controllers have reconciled.
     async fn move_clock(&self, running: &Running, to: Timestamp) {
         self.ahead.store(to.duration_since(Timestamp::now()).as_secs(), Ordering::SeqCst);
-        let passes = |controller: &str| {
-            running.metrics.reconcile_seconds.with_label_values(&[controller]).get_sample_count()
-        };
-        let before = ["cluster", "rights"].map(|controller| (controller, passes(controller)));
+        let before =
+            ["cluster", "rights"].map(|controller| (controller, running.passes(controller)));
         let have_looked = |world: &Self| {
             // Requeue delays ignore this clock. Editing any labelled Secret triggers a reconcile.
             world.give("tick", &entries(&[("at", Timestamp::now().to_string().as_bytes())]));
-            before.iter().all(|(controller, count)| passes(controller) >= count + 3)
+            before.iter().all(|(controller, count)| running.passes(controller) >= count + 3)
         };
         self.until("the new time was looked at", have_looked).await;
     }

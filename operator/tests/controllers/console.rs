@@ -13,9 +13,7 @@ fn expose(world: &World, console: Value) {
 }
 
 fn configuration(world: &World) -> broker_config::Console {
-    let map = world.server.object("/api/v1/namespaces/iot/configmaps/fleet-config");
-    let text = &map.expect("a ConfigMap")["data"]["broker.toml"];
-    broker_config::Config::parse(text.as_str().expect("text")).expect("a configuration").console
+    broker_config::Config::parse(&world.broker_toml()).expect("a configuration").console
 }
 
 fn is_closed(world: &World) -> bool {

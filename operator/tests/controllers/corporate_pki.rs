@@ -64,11 +64,8 @@ pub(crate) fn condition(type_: &str, status: &str, reason: &str, message: &str) 
 impl World {
     /// The quickstart, ready, with brokers of this feature level.
     pub(crate) async fn ready_at(level: u32) -> (Self, Running) {
-        let world = Self::new();
-        world.brokers.set_feature_level(level);
-        world.apply_quickstart();
-        let running = world.start();
-        world.until("everything is ready", Self::is_all_ready).await;
+        let world = Self::quickstart_at(level);
+        let running = world.start_until_ready().await;
         (world, running)
     }
 
@@ -85,8 +82,7 @@ impl World {
     }
 
     pub(crate) fn broker_toml(&self) -> String {
-        let config = self.server.object("/api/v1/namespaces/iot/configmaps/fleet-config");
-        config.unwrap_or_default()["data"]["broker.toml"].as_str().unwrap_or_default().to_owned()
+        self.config_map("fleet-config")["broker.toml"].as_str().unwrap_or_default().to_owned()
     }
 
     /// Waits until a condition of the cluster has this reason, and this part in its message.

@@ -17,7 +17,7 @@ use serde_json::{Value, json};
 use test_servers::summary;
 use tokio::time::Instant;
 
-use super::corporate_pki::{Company, decoded};
+use super::corporate_pki::Company;
 use super::rotation::{ids, load};
 use super::world::{CLAIMS, Running, World, run_pods};
 
@@ -113,8 +113,8 @@ impl Scenario {
         ensure!(!is_bootstrapped || cluster_id() == on_disk, "the data belongs to {on_disk}");
         // Before the bootstrap no device depends on a CA, so it may be deleted with its cluster.
         if is_bootstrapped || recovery == Recovery::Restart {
-            let trusted = entry(&world, "fleet-ca-bundle", "ca.crt")
-                + &entry(&world, "fleet-enrolment-ca", "tls.crt");
+            let trusted = world.secret_text("fleet-ca-bundle", "ca.crt")
+                + &world.secret_text("fleet-enrolment-ca", "tls.crt");
             ensure!(before.iter().all(|ca| trusted.contains(ca)), "a CA was replaced");
         }
         Ok(())
@@ -171,17 +171,11 @@ fn has_raft_state(world: &World) -> bool {
     world.brokers.changes().iter().any(|change| change.starts_with("bootstrap"))
 }
 
-/// An entry of a Secret; empty if there is none.
-fn entry(world: &World, secret: &str, key: &str) -> String {
-    let content = world.secret(secret)["data"].get(key).map(decoded);
-    String::from_utf8(content.unwrap_or_default()).expect("PEM")
-}
-
 /// The certificates of the root and of the enrolment CA.
 fn issuers(world: &World) -> [String; 2] {
     let is_external = !world.secret("fleet-ca-in-force").is_null();
     let secret = if is_external { "fleet-ca-in-force" } else { "fleet-ca" };
-    [entry(world, secret, "root.crt"), entry(world, "fleet-enrolment-ca", "tls.crt")]
+    [world.secret_text(secret, "root.crt"), world.secret_text("fleet-enrolment-ca", "tls.crt")]
 }
 
 /// Deletes the cluster, which collects its garbage, and applies its spec again.
@@ -314,12 +308,12 @@ async fn a_recreated_cluster_can_return_to_the_root_that_its_predecessor_left() 
     let scenario = Scenario::new(1);
     scenario.give_ca();
     scenario.rotate_to_external().await;
-    let root = entry(&scenario.world, "fleet-ca", "root.key");
+    let root = scenario.world.secret_text("fleet-ca", "root.key");
     recreate(&scenario.world);
     scenario.prepare("Retiring").await;
     scenario.set_authority(&json!({}));
     scenario.prepare("Trusting").await;
-    assert_eq!(entry(&scenario.world, "fleet-ca", "next.root.key"), root);
+    assert_eq!(scenario.world.secret_text("fleet-ca", "next.root.key"), root);
 }
 
 #[tokio::test(start_paused = true)]
@@ -328,14 +322,14 @@ async fn a_retained_enrolment_ca_outlives_the_external_ca_while_enrolment_is_off
     scenario.give_ca();
     scenario.prepare_external().await;
     let world = &scenario.world;
-    let before = entry(world, "fleet-enrolment-ca", "tls.crt");
+    let before = world.secret_text("fleet-enrolment-ca", "tls.crt");
     world.set_spec("enrolment", Value::Null);
     recreate(world);
     scenario.prepare("Stable").await;
     scenario.set_authority(&json!({}));
     scenario.prepare("Trusting").await;
     assert!(world.secret("fleet-ca-in-force").is_null());
-    assert_eq!(entry(world, "fleet-enrolment-ca", "tls.crt"), before);
+    assert_eq!(world.secret_text("fleet-enrolment-ca", "tls.crt"), before);
 }
 
 #[tokio::test(start_paused = true)]

@@ -200,12 +200,6 @@ fn certificates_are_found_among_keys_and_damage_and_with_windows_line_ends() {
     assert_eq!(certificate_dates(b"0\x82 a password"), []);
 }
 
-fn put_secret(world: &World, name: &str, entries: impl IntoIterator<Item = (String, Vec<u8>)>) {
-    let encoded = entries.into_iter().map(|(key, value)| (key, json!(STANDARD.encode(value))));
-    let data = Value::Object(encoded.collect());
-    world.put_secret(name, data);
-}
-
 async fn until_reason(world: &World, reason: &str) {
     world.until("everything is ready", World::is_all_ready).await;
     let holds = |world: &World| {
@@ -217,12 +211,10 @@ async fn until_reason(world: &World, reason: &str) {
 
 #[tokio::test]
 async fn a_providers_ca_is_named_by_its_own_secret_and_reported_once_across_a_restart() {
-    let world = World::new();
-    world.brokers.set_feature_level(4);
-    world.apply_quickstart();
+    let world = World::quickstart_at(4);
     let put_ca = |days_left| {
         let pem = authority(days_left).trust_anchor_pem(Purpose::Client).as_bytes().to_vec();
-        put_secret(&world, "factory.ca", [("my_ca.crt".to_owned(), pem)]);
+        world.give("factory.ca", &[("my_ca.crt".to_owned(), pem)].into());
     };
     put_ca(10);
     let source = json!({"name": "factory",
@@ -266,11 +258,8 @@ async fn a_providers_ca_is_named_by_its_own_secret_and_reported_once_across_a_re
 #[tokio::test]
 async fn each_intermediate_of_an_external_ca_is_named_once_with_its_entry() {
     let world = World::quickstart();
-    put_secret(&world, "own-ca", authority(20).secret_data());
-    world.server.put(&world.cluster_path(), |cluster| {
-        cluster["spec"]["tls"] =
-            json!({"authority": {"secretName": "own-ca"}, "leafLifetime": "24h"});
-    });
+    world.give("own-ca", &authority(20).secret_data());
+    world.set_spec("tls", json!({"authority": {"secretName": "own-ca"}, "leafLifetime": "24h"}));
     let running = world.start();
     until_reason(&world, "CertificateNotRenewed").await;
     let message = world.cluster_message(CONDITION);
@@ -289,10 +278,8 @@ async fn each_intermediate_of_an_external_ca_is_named_once_with_its_entry() {
 async fn a_certificate_past_two_thirds_is_renewed_without_a_restart_or_a_warning() {
     let world = World::quickstart();
     let authority = authority(1000).secret_data();
-    put_secret(&world, "own-ca", authority.clone());
-    world.server.put(&world.cluster_path(), |cluster| {
-        cluster["spec"]["tls"] = json!({"authority": {"secretName": "own-ca"}});
-    });
+    world.give("own-ca", &authority);
+    world.set_spec("tls", json!({"authority": {"secretName": "own-ca"}}));
     let running = world.start();
     until_reason(&world, "InTime").await;
     let stored = || {
@@ -318,17 +305,13 @@ async fn a_certificate_past_two_thirds_is_renewed_without_a_restart_or_a_warning
 
 #[tokio::test]
 async fn the_next_update_of_a_signed_crl_limits_the_expiry_budget() {
-    let world = World::new();
-    world.brokers.set_feature_level(broker_revocation::REVOCATION_LEVEL);
-    world.apply_quickstart();
+    let world = World::quickstart_at(broker_revocation::REVOCATION_LEVEL);
     // Longer than the CRL prefix that is read.
     let serials =
         (1000..1100).map(|number| json!({"serialNumber": format!("4F0A1C77D203{number}")}));
     let revocation =
         json!({"crl": {"lifetime": "48h"}, "certificates": serials.collect::<Value>()});
-    world.server.put(&world.cluster_path(), |cluster| {
-        cluster["spec"]["tls"] = json!({"revocation": revocation});
-    });
+    world.set_spec("tls", json!({"revocation": revocation}));
     let started = Timestamp::now().as_second();
     let running = world.start();
     until_reason(&world, "InTime").await;
@@ -357,7 +340,7 @@ async fn the_next_update_of_a_crl_in_a_secret_limits_the_expiry_budget_if_it_loc
         (&der, json!({"crlURLs": ["http://pki.example/works.crl"]}), None),
     ] {
         let ca = works.trust_anchor_pem(Purpose::Client).as_bytes().to_vec();
-        put_secret(&world, "works", [("ca.crt".into(), ca), ("ca.crl".into(), content.clone())]);
+        world.give("works", &[("ca.crt".into(), ca), ("ca.crl".into(), content.clone())].into());
         source["caSecretRef"] = json!({"name": "works"});
         source["crlSecretRef"] = json!({"name": "works"});
         world.set_spec("authentication", json!([{"name": "plant", "certificates": source}]));

@@ -80,9 +80,7 @@ impl Server {
 }
 
 fn start() -> (World, Running) {
-    let world = World::new();
-    world.brokers.set_feature_level(6);
-    world.apply_quickstart();
+    let world = World::quickstart_at(6);
     let running = world.start();
     (world, running)
 }

@@ -310,11 +310,8 @@ async fn the_operator_reports_on_all_generated_objects_and_keeps_enforcing() {
         report(panic);
     }));
     for seed in 0..std::env::var("DUNLIN_OBJECT_SEEDS").map_or(1, |it| it.parse().unwrap()) {
-        let world = World::new();
-        world.brokers.set_feature_level(8);
-        world.apply_quickstart();
-        let running = world.start();
-        world.until("all is ready", World::is_all_ready).await;
+        let world = World::quickstart_at(8);
+        let running = world.start_until_ready().await;
         for round in 0..8 {
             apply_generated(&world, (seed, round)).await;
             let topic = format!("round/{round}");

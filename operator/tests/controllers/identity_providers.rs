@@ -25,15 +25,11 @@ fn is_configured(world: &World) -> bool {
     config.expect("a ConfigMap")["data"]["broker.toml"].to_string().contains("[[authentication]]")
 }
 
-async fn until_reason(world: &World, reason: &str) {
-    world.until(reason, |world| World::reason(&world.cluster(), "Ready") == reason).await;
-}
-
 #[tokio::test]
 async fn a_provider_waits_for_its_secret_which_then_rotates_without_a_restart() {
     let (world, running) = World::ready_at(4).await;
     add_source(&world, "0.1.0");
-    until_reason(&world, "SecretMissing").await;
+    world.until_cluster_reason("Ready", "SecretMissing").await;
     assert!(world.cluster_message("Ready").contains(r#"the Secret "signing""#));
     assert!(!is_configured(&world) && world.deleted_pods().is_empty());
 
@@ -43,12 +39,12 @@ async fn a_provider_waits_for_its_secret_which_then_rotates_without_a_restart() 
     put_secret(&world, "dHdv");
     world.until("the copy follows", |world| has_copy(world, "dHdv")).await;
     put_secret(&world, "");
-    until_reason(&world, "SecretIncomplete").await;
+    world.until_cluster_reason("Ready", "SecretIncomplete").await;
     assert!(is_configured(&world) && has_copy(&world, "dHdv"));
     assert_eq!(world.deleted_pods().len(), 3);
 
     world.apply_cluster(json!({"version": "0.1.0", "rollout": {"paused": true}}));
-    until_reason(&world, "Paused").await;
+    world.until_cluster_reason("Ready", "Paused").await;
     assert!(has_copy(&world, "dHdv"), "the old brokers still read it");
     world.apply_quickstart();
     let is_gone = |world: &World| {
@@ -65,7 +61,7 @@ async fn old_brokers_are_upgraded_before_they_get_providers_and_origins() {
     let (world, running) = World::ready_at(3).await;
     put_secret(&world, "b25l");
     add_source(&world, "0.2.0");
-    until_reason(&world, "BrokersTooOld").await;
+    world.until_cluster_reason("Ready", "BrokersTooOld").await;
     world.until("the upgrade goes on", |world| world.deleted_pods().len() == 3).await;
     assert!(!is_configured(&world));
 

@@ -75,9 +75,7 @@ pub(super) async fn push(world: &World, topic: &str) {
 }
 
 fn pipeline(level: u32) -> (World, Running) {
-    let world = World::new();
-    world.brokers.set_feature_level(level);
-    world.apply_quickstart();
+    let world = World::quickstart_at(level);
     put_secret(&world, "db", &[("username", "mqtt"), ("password", "hunter2")]);
     apply(&world, "sink/db", SINK);
     apply(&world, "rule/hot", RULE);
@@ -141,9 +139,7 @@ async fn an_operator_that_cannot_list_rules_keeps_them_and_still_serves_users() 
 async fn a_restored_rule_waits_a_day_for_its_object() {
     let (first, running) = ready().await;
     running.stop().await;
-    let world = World::new();
-    world.brokers.set_feature_level(5);
-    world.apply_quickstart();
+    let world = World::quickstart_at(5);
     let created = |time: jiff::Timestamp| {
         world.server.put(&world.cluster_path(), |cluster| {
             cluster["spec"]["foundedFrom"] = json!("Backup");
@@ -286,9 +282,7 @@ async fn a_broken_object_names_its_field_and_harms_no_other() {
 #[tokio::test]
 async fn queues_beyond_the_volume_or_the_memory_warn_and_still_run() {
     let (world, running) = ready().await;
-    world.server.put(&world.cluster_path(), |cluster| {
-        cluster["spec"]["resources"] = json!({"limits": {"memory": "2Gi"}});
-    });
+    world.set_spec("resources", json!({"limits": {"memory": "2Gi"}}));
     for (queue, advice) in [("bytesMax: 3Gi", "storage.size"), ("messagesMax: 3000000", "memory")] {
         apply(&world, "bridge/far", BRIDGE);
         until(&world, "rule/hot", "QueuesFit", "Fit").await;
@@ -302,9 +296,7 @@ async fn queues_beyond_the_volume_or_the_memory_warn_and_still_run() {
 
 #[tokio::test]
 async fn a_rule_that_is_deleted_soon_after_a_restore_stays_deleted() {
-    let world = World::new();
-    world.brokers.set_feature_level(5);
-    world.apply_quickstart();
+    let world = World::quickstart_at(5);
     world.server.put(&world.cluster_path(), |cluster| {
         cluster["spec"]["foundedFrom"] = json!("Backup");
         cluster["metadata"]["creationTimestamp"] = json!(jiff::Timestamp::now().to_string());

@@ -1,14 +1,12 @@
 //! The address of a LoadBalancer Service.
 
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
 use operator_pki::CertificateFacts;
 use serde_json::json;
 
 use super::world::World;
 
 fn entry(world: &World, secret: &str, key: &str) -> Option<String> {
-    String::from_utf8(STANDARD.decode(world.secret(secret)["data"][key].as_str()?).ok()?).ok()
+    String::from_utf8(test_servers::secret_value(&world.secret(secret), key)?).ok()
 }
 
 #[tokio::test]
@@ -18,7 +16,7 @@ async fn a_load_balancers_address_reaches_the_status_the_certificate_and_the_use
     let expose = |type_: &str| {
         let listeners =
             json!([{"name": "tls", "port": 8883, "service": {"type": type_, "port": 443}}]);
-        world.server.put(&world.cluster_path(), |it| it["spec"]["listeners"] = listeners);
+        world.set_spec("listeners", listeners);
     };
     expose("LoadBalancer");
     world.until_cluster_reason("LoadBalancerReady", "AddressPending").await;

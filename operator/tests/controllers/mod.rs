@@ -174,7 +174,7 @@ async fn users_without_a_cluster_are_reported_and_can_be_deleted() {
 #[tokio::test]
 async fn a_new_version_replaces_one_broker_at_a_time_the_leader_last() {
     let (world, running) = World::ready().await;
-    world.server.put(&world.cluster_path(), |cluster| cluster["spec"]["version"] = json!("0.2.0"));
+    world.set_spec("version", json!("0.2.0"));
     world
         .until("every broker runs 0.2.0", |world| {
             let cluster = world.cluster();
@@ -200,7 +200,7 @@ async fn a_new_version_replaces_one_broker_at_a_time_the_leader_last() {
 async fn clients_are_moved_away_before_a_pod_is_replaced() {
     let (world, running) = World::ready().await;
     world.brokers.set_connections("fleet-2", 300);
-    world.server.put(&world.cluster_path(), |cluster| cluster["spec"]["version"] = json!("0.2.0"));
+    world.set_spec("version", json!("0.2.0"));
     world
         .until("its clients are moved", |world| {
             world.has_event("Normal Drain: fleet-2 is draining its 300 clients, 200 per second")
@@ -211,10 +211,10 @@ async fn clients_are_moved_away_before_a_pod_is_replaced() {
         .await;
     assert!(world.deleted_pods().is_empty(), "its clients are there still");
     // After the rollback, the broker accepts clients again.
-    world.server.put(&world.cluster_path(), |cluster| cluster["spec"]["version"] = json!("0.1.0"));
+    world.set_spec("version", json!("0.1.0"));
     let end = "end drain fleet-2".to_owned();
     world.until("the drain ends", |world| world.brokers.changes().contains(&end)).await;
-    world.server.put(&world.cluster_path(), |cluster| cluster["spec"]["version"] = json!("0.2.0"));
+    world.set_spec("version", json!("0.2.0"));
     let drains = |world: &World| {
         world.brokers.changes().iter().filter(|change| *change == "drain fleet-2").count()
     };
@@ -234,9 +234,7 @@ async fn a_scale_up_and_back_changes_one_member_at_a_time() {
     let running = world.start_until_ready().await;
     let before = world.brokers.changes().len();
     let scale = |replicas: u16| {
-        world.server.put(&world.cluster_path(), |cluster| {
-            cluster["spec"]["replicas"] = json!(replicas);
-        });
+        world.set_spec("replicas", json!(replicas));
     };
     scale(5);
     world
@@ -264,9 +262,7 @@ async fn a_scale_up_and_back_changes_one_member_at_a_time() {
 #[tokio::test]
 async fn a_cluster_that_awaits_a_backup_is_bootstrapped_by_an_external_restore() {
     let world = World::quickstart();
-    world.server.put(&world.cluster_path(), |cluster| {
-        cluster["spec"]["foundedFrom"] = json!("Backup");
-    });
+    world.set_spec("foundedFrom", json!("Backup"));
     let running = world.start();
     world.until_cluster_reason("MembersAligned", "BackupAwaited").await;
     assert!(world.brokers.changes().is_empty());

@@ -37,10 +37,6 @@ fn set_never(world: &World, field: &str) {
     });
 }
 
-fn passes(running: &Running) -> u64 {
-    running.metrics.reconcile_seconds.with_label_values(&["monitoring"]).get_sample_count()
-}
-
 /// Moves the operator's clock forward.
 async fn skip_seconds(seconds: u32) {
     tokio::time::pause();
@@ -66,7 +62,7 @@ async fn monitored() -> (World, Running) {
 #[tokio::test]
 async fn nothing_is_made_without_the_crds_and_everything_once_they_are_installed() {
     let (world, running) = ready(|_| {}).await;
-    world.until("it has had a pass", |_| passes(&running) > 0).await;
+    world.until("it has had a pass", |_| running.passes("monitoring") > 0).await;
     assert!(existing(&world).is_empty());
     install_crds(&world.server);
     skip_seconds(30).await;
@@ -111,7 +107,7 @@ async fn a_restart_writes_nothing_and_an_idle_cluster_causes_no_call() {
         }
     }
     let running = world.start();
-    world.until("it has had a pass", |_| passes(&running) > 0).await;
+    world.until("it has had a pass", |_| running.passes("monitoring") > 0).await;
     skip_seconds(60).await;
     assert_eq!(world.server.refusals(), Vec::<String>::new());
     running.stop().await;

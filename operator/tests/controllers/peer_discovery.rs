@@ -12,18 +12,12 @@ fn has_right(world: &World) -> bool {
     world.server.object(ROLE).is_some() && world.server.object(BINDING).is_some()
 }
 
-fn set_discovery(world: &World, discovery: &str) {
-    world.server.put(&world.cluster_path(), |cluster| {
-        cluster["spec"]["discovery"] = json!(discovery);
-    });
-}
-
 #[tokio::test]
 async fn the_endpoint_slice_permission_is_granted_before_the_pods_and_removed_after_the_last() {
     let (world, running) = World::ready().await;
     assert!(!has_right(&world), "nobody asked for it");
 
-    set_discovery(&world, "kubernetes");
+    world.set_spec("discovery", json!("kubernetes"));
     world
         .until("each broker asks the API server", |world| {
             world.deleted_pods().len() == 3 && world.is_all_ready()
@@ -41,7 +35,7 @@ async fn the_endpoint_slice_permission_is_granted_before_the_pods_and_removed_af
             "verbs": ["get", "list", "watch"]}])
     );
 
-    set_discovery(&world, "dns");
+    world.set_spec("discovery", json!("dns"));
     world.until("the right is gone", |world| !has_right(world)).await;
     let writes = world.writes();
     let last = |write: &str| writes.iter().rposition(|found| found.starts_with(write));
@@ -55,7 +49,7 @@ async fn the_endpoint_slice_permission_is_granted_before_the_pods_and_removed_af
 #[tokio::test]
 async fn an_externally_widened_permission_is_narrowed_again() {
     let world = World::quickstart();
-    set_discovery(&world, "kubernetes");
+    world.set_spec("discovery", json!("kubernetes"));
     let running = world.start_until_ready().await;
     world.server.put(ROLE, |role| role["rules"][0]["resources"] = json!(["*"]));
     world

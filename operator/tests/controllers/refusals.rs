@@ -120,7 +120,7 @@ async fn a_refused_write_is_reported_and_blocks_only_the_steps_that_depend_on_it
     };
     let before = template(&world);
     world.server.refuse("PATCH /api/v1/namespaces/iot/configmaps/fleet-config");
-    world.server.put(&world.cluster_path(), |cluster| cluster["spec"]["version"] = json!("0.2.0"));
+    world.set_spec("version", json!("0.2.0"));
     world.until_cluster_reason("Ready", "KubernetesError").await;
     let message = world.cluster_message("Ready");
     assert!(message.contains("could not apply ConfigMap iot/fleet-config"), "{message}");
@@ -172,9 +172,7 @@ async fn while_a_spec_is_unusable_the_last_accepted_one_stays_in_effect_even_aft
         })
         .await;
     assert!(world.deleted_pods().is_empty(), "nothing of the refused spec is done");
-    world.server.put(&world.cluster_path(), |cluster| {
-        cluster["spec"]["brokerConfig"] = json!({});
-    });
+    world.set_spec("brokerConfig", json!({}));
     world
         .until("the mended spec is acted upon", |world| {
             world.cluster()["status"]["version"] == "0.2.0" && World::is_ready(&world.cluster())
@@ -187,7 +185,7 @@ async fn while_a_spec_is_unusable_the_last_accepted_one_stays_in_effect_even_aft
 async fn a_failing_step_is_retried_with_backoff() {
     let (world, running) = World::ready().await;
     world.server.refuse("DELETE /api/v1/namespaces/iot/pods/");
-    world.server.put(&world.cluster_path(), |cluster| cluster["spec"]["version"] = json!("0.2.0"));
+    world.set_spec("version", json!("0.2.0"));
     // This is virtual time, which advances whenever the runtime is idle.
     let started = tokio::time::Instant::now();
     let passed = |_: &World| started.elapsed() > Duration::from_secs(50);
@@ -203,7 +201,7 @@ async fn a_missing_image_stops_the_rollout_with_an_event() {
     let (world, running) = World::ready().await;
     let version = |version: &str| {
         let version = json!(version);
-        world.server.put(&world.cluster_path(), |cluster| cluster["spec"]["version"] = version);
+        world.set_spec("version", version);
     };
     version(MISSING_VERSION);
     world.until_cluster_reason("Upgrading", "BrokerNotReady").await;

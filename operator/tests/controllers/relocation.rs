@@ -1,27 +1,24 @@
 //! Hibernation, fencing and a change of the storage class.
 
-use serde_json::{Value, json};
+use serde_json::json;
 
+use super::volumes::claim;
 use super::world::{CLAIMS, World};
 
 const SET: &str = "/apis/apps/v1/namespaces/iot/statefulsets/fleet";
-
-fn edit(world: &World, field: &str, value: Value) {
-    world.server.put(&world.cluster_path(), |cluster| cluster["spec"][field] = value);
-}
 
 #[tokio::test]
 async fn a_hibernated_cluster_changes_no_member_and_wakes_every_broker_that_has_data() {
     let world = World::with_brokers(5);
     world.apply_quickstart();
-    edit(&world, "replicas", json!(5));
+    world.set_spec("replicas", json!(5));
     let running = world.start_until_ready().await;
     let replicas = |it: &World| it.server.object(SET).unwrap()["spec"]["replicas"].clone();
     let (changes, names) = (world.brokers.changes(), (0..5).map(|it| format!("fleet-{it}")));
 
-    edit(&world, "hibernated", json!(true));
+    world.set_spec("hibernated", json!(true));
     world.until("no broker is wanted", |it| replicas(it) == 0).await;
-    edit(&world, "replicas", json!(3));
+    world.set_spec("replicas", json!(3));
     for name in names.clone() {
         world.brokers.set_up(&name, false);
         world.delete(&format!("/api/v1/namespaces/iot/pods/{name}"));
@@ -31,7 +28,7 @@ async fn a_hibernated_cluster_changes_no_member_and_wakes_every_broker_that_has_
     assert_eq!(world.brokers.changes(), changes);
     assert!(!world.has_event("Warning"), "{:?}", world.cluster_events());
 
-    edit(&world, "hibernated", json!(false));
+    world.set_spec("hibernated", json!(false));
     world.until("the quorum may need any of the five", |it| replicas(it) == 5).await;
     names.for_each(|name| world.brokers.set_up(&name, true));
     world.until("it is scaled down", |it| replicas(it) == 3).await;
@@ -41,7 +38,7 @@ async fn a_hibernated_cluster_changes_no_member_and_wakes_every_broker_that_has_
 #[tokio::test]
 async fn a_fenced_cluster_is_ready_only_once_every_broker_has_restarted_with_closed_listeners() {
     let (world, running) = World::ready().await;
-    edit(&world, "fenced", json!(true));
+    world.set_spec("fenced", json!(true));
     world.until_cluster_reason("Ready", "Fenced").await;
     assert_eq!(world.deleted_pods().len(), 3);
     let map = world.server.object("/api/v1/namespaces/iot/configmaps/fleet-config").unwrap();
@@ -61,10 +58,6 @@ fn bind(world: &World, ordinal: u16, class: Option<&str>) {
     });
 }
 
-fn claim(world: &World, ordinal: u16) -> Value {
-    world.server.object(&format!("{CLAIMS}/data-fleet-{ordinal}")).unwrap_or_default()
-}
-
 fn terminating(world: &World) -> Vec<u16> {
     (0..3).filter(|it| claim(world, *it)["metadata"]["deletionTimestamp"].is_string()).collect()
 }
@@ -72,7 +65,7 @@ fn terminating(world: &World) -> Vec<u16> {
 #[tokio::test]
 async fn volumes_move_to_another_class_one_at_a_time_and_only_after_an_edit() {
     let world = World::quickstart();
-    edit(&world, "storage", json!({"className": "slow"}));
+    world.set_spec("storage", json!({"className": "slow"}));
     let running = world.start_until_ready().await;
     (0..3).for_each(|ordinal| bind(&world, ordinal, Some("adopted")));
     // As after a restore that maps classes.
@@ -82,7 +75,7 @@ async fn volumes_move_to_another_class_one_at_a_time_and_only_after_an_edit() {
     world.until_at_rest(&running).await;
     assert!(terminating(&world).is_empty());
 
-    edit(&world, "storage", json!({"className": "fast"}));
+    world.set_spec("storage", json!({"className": "fast"}));
     for ordinal in [2, 1, 0] {
         world.until("the next claim is deleted", |it| terminating(it).contains(&ordinal)).await;
         assert_eq!(terminating(&world), [ordinal]);
@@ -108,10 +101,10 @@ async fn volumes_move_to_another_class_one_at_a_time_and_only_after_an_edit() {
 async fn a_volume_is_not_replaced_without_a_second_copy_or_by_a_smaller_one() {
     for (voters, size, advice) in [(1, "10Gi", "three voters"), (3, "1Gi", "raise storage.size")] {
         let world = World::quickstart();
-        edit(&world, "voters", json!(voters));
+        world.set_spec("voters", json!(voters));
         let running = world.start_until_ready().await;
         (0..3).for_each(|ordinal| bind(&world, ordinal, Some("slow")));
-        edit(&world, "storage", json!({"className": "fast", "size": size}));
+        world.set_spec("storage", json!({"className": "fast", "size": size}));
         world.until(advice, |it| it.cluster_message("Ready").contains(advice)).await;
         assert!(terminating(&world).is_empty());
         running.stop().await;

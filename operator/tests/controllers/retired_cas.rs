@@ -24,9 +24,7 @@ fn end_of_valve(world: &World) -> Option<Timestamp> {
 
 /// Rotates the root. Returns the removal times of the old root and the old client CA.
 async fn rotate(world: &World) -> [Timestamp; 2] {
-    world.server.put(&world.cluster_path(), |cluster| {
-        cluster["spec"]["tls"] = json!({"authority": {"rotation": {"root": 1}}});
-    });
+    world.set_spec("tls", json!({"authority": {"rotation": {"root": 1}}}));
     until_phase(world, "Retiring", &[0, 1, 2]).await;
     let all = world.cluster()["status"]["authority"]["certificates"].take();
     ["root-", "client-"].map(|role| {

@@ -1,11 +1,10 @@
 //! Revoked certificates: of the spec, of deleted users, their replacements, and the published CRL.
 
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
 use broker_revocation::{REVOCATION_LEVEL, Reason, Revocation, Serial};
 use rustls_pki_types::pem::PemObject as _;
 use rustls_pki_types::{CertificateDer, CertificateRevocationListDer};
 use serde_json::{Value, json};
+use test_servers::secret_value;
 
 use super::rotation::{load, until_phase};
 use super::world::{Running, World};
@@ -15,9 +14,7 @@ const SERIAL: &str = "4F:0A:1C:77:D2:03:9E:B5";
 pub(super) const ORPHANS_LEVEL: u32 = 9;
 
 async fn ready(level: u32, revocation: Value) -> (World, Running) {
-    let world = World::new();
-    world.brokers.set_feature_level(level);
-    world.apply_quickstart();
+    let world = World::quickstart_at(level);
     declare(&world, revocation);
     let running = world.start_until_ready().await;
     (world, running)
@@ -25,39 +22,27 @@ async fn ready(level: u32, revocation: Value) -> (World, Running) {
 
 /// A cluster that revokes a deleted user's certificates at once.
 async fn ready_without_orphans() -> (World, Running) {
-    let world = World::quickstart();
-    world.brokers.set_feature_level(ORPHANS_LEVEL);
-    world.server.put(&world.cluster_path(), |cluster| {
-        cluster["spec"]["brokerConfig"] = json!({"limits": {"orphan_retention_seconds": 0}});
-    });
+    let world = World::quickstart_at(ORPHANS_LEVEL);
+    world.set_spec("brokerConfig", json!({"limits": {"orphan_retention_seconds": 0}}));
     let running = world.start_until_ready().await;
     (world, running)
 }
 
 fn declare(world: &World, revocation: Value) {
-    world.server.put(&world.cluster_path(), |cluster| {
-        cluster["spec"]["tls"] = json!({"revocation": revocation});
-    });
-}
-
-fn entry_of_secret(world: &World, key: &str) -> Vec<u8> {
-    let secret = world.secret("pump-2-mqtt");
-    STANDARD.decode(secret["data"][key].as_str().expect(key)).expect("base64")
+    world.set_spec("tls", json!({"revocation": revocation}));
 }
 
 /// The certificate in the Secret of `pump-2`.
 fn certificate(world: &World) -> Revocation {
-    let der = CertificateDer::from_pem_slice(&entry_of_secret(world, "tls.crt")).expect("PEM");
+    let der = CertificateDer::from_pem_slice(
+        &secret_value(&world.secret("pump-2-mqtt"), "tls.crt").expect("tls.crt"),
+    )
+    .expect("PEM");
     Revocation::of_certificate(&der, Reason::KeyCompromise).expect("a certificate")
 }
 
-fn crl_part(world: &World, name: &str) -> Value {
-    let map = world.server.object(&format!("/api/v1/namespaces/iot/configmaps/{name}"));
-    map.unwrap_or_default()["data"].clone()
-}
-
 fn crl(world: &World) -> String {
-    crl_part(world, "fleet-crl")["crl.pem"].as_str().unwrap_or_default().to_owned()
+    world.config_map("fleet-crl")["crl.pem"].as_str().unwrap_or_default().to_owned()
 }
 
 fn lists(pem: &str, serial: &Serial) -> bool {
@@ -69,12 +54,15 @@ fn lists(pem: &str, serial: &Serial) -> bool {
 #[tokio::test]
 async fn a_revoked_serial_in_the_spec_replaces_the_users_key_and_is_lifted_when_removed() {
     let (world, running) = ready(REVOCATION_LEVEL, json!({})).await;
-    let (old, key) = (certificate(&world), entry_of_secret(&world, "tls.key"));
+    let (old, key) = (
+        certificate(&world),
+        secret_value(&world.secret("pump-2-mqtt"), "tls.key").expect("tls.key"),
+    );
     let serial = old.serial.to_string().to_uppercase();
     declare(&world, json!({"certificates": [{"serialNumber": serial, "reason": "KeyCompromise"}]}));
     world.until("the user has another certificate", |world| certificate(world) != old).await;
     assert!(world.brokers.revoked().covers(&old));
-    assert_ne!(entry_of_secret(&world, "tls.key"), key);
+    assert_ne!(secret_value(&world.secret("pump-2-mqtt"), "tls.key").expect("tls.key"), key);
     assert!(!world.brokers.revoked().covers(&certificate(&world)));
     declare(&world, json!({}));
     world.until("the list is empty", |world| world.brokers.revoked().entries().count() == 0).await;
@@ -144,7 +132,7 @@ async fn a_suspended_user_is_on_the_crl_until_it_is_resumed_and_keeps_its_certif
     world.until("an orphan is on hold too", |world| lists(&crl(world), &held.serial)).await;
     assert!(world.brokers.revoked().is_empty());
     declare(&world, json!({}));
-    world.until("the CRL is gone", |world| crl_part(world, "fleet-crl").is_null()).await;
+    world.until("the CRL is gone", |world| world.config_map("fleet-crl").is_null()).await;
     running.stop().await;
 }
 
@@ -179,9 +167,9 @@ async fn a_crl_above_the_size_of_a_config_map_comes_in_parts() {
     world.apply_quickstart();
     declare(&world, json!({"crl": {}}));
     let running = world.start();
-    world.until("the last part is there", |world| !crl_part(world, "fleet-crl-1").is_null()).await;
+    world.until("the last part is there", |world| !world.config_map("fleet-crl-1").is_null()).await;
     let parts = [("fleet-crl", "crl.pem.000"), ("fleet-crl-1", "crl.pem.001")];
-    let whole = parts.map(|(name, key)| crl_part(&world, name)[key].as_str().unwrap().to_owned());
+    let whole = parts.map(|(name, key)| world.config_map(name)[key].as_str().unwrap().to_owned());
     assert!(crl(&world).is_empty() && whole.iter().all(|part| part.len() < 1 << 20));
     assert!(lists(&whole.concat(), &serial(0)) && lists(&whole.concat(), &serial(8_999)));
     running.stop().await;

@@ -17,10 +17,6 @@ fn spec(version: &str, mut rollout: Value) -> Value {
     json!({"version": version, "rollout": rollout})
 }
 
-async fn until_reason(world: &World, type_: &str, reason: &str) {
-    world.until(reason, |world| World::reason(&world.cluster(), type_) == reason).await;
-}
-
 async fn until_back(world: &World, restarts: usize) {
     let is_back = |world: &World| {
         let cluster = world.cluster();
@@ -80,7 +76,7 @@ async fn a_paused_plan_can_be_read_and_is_not_written_again_for_each_client() {
     assert!(!world.cluster_events().concat().contains("to replace"), "it is new");
     world.brokers.set_connections("fleet-2", 2_000);
     world.apply_cluster(spec("0.2.0", json!({"paused": true})));
-    until_reason(&world, "Upgrading", "Paused").await;
+    world.until_cluster_reason("Upgrading", "Paused").await;
     let plan = world.cluster()["status"]["plan"].to_string();
     assert!(plan.contains("clients: 2000; about 20s") && plan.contains("40s in total"), "{plan}");
     assert_eq!(writes_of_passes(&world, &running).await, [""; 0]);
@@ -91,7 +87,7 @@ async fn a_paused_plan_can_be_read_and_is_not_written_again_for_each_client() {
 async fn a_refused_version_skip_leaves_the_running_cluster_in_effect() {
     let (world, running) = World::ready().await;
     world.apply_cluster(spec("0.3.0", json!({})));
-    until_reason(&world, "Ready", "VersionSkipRefused").await;
+    world.until_cluster_reason("Ready", "VersionSkipRefused").await;
     assert_eq!(writes_of_passes(&world, &running).await, [""; 0]);
     assert_eq!(image(&world, "iot"), "0.1.0");
     world.edit_rule("still/%u");
@@ -110,7 +106,7 @@ async fn a_downgrade_below_the_feature_level_is_refused_also_after_a_restart() {
 
     world.apply_cluster(spec("0.1.0", json!({})));
     let running = world.start();
-    until_reason(&world, "Ready", "DowngradeRefused").await;
+    world.until_cluster_reason("Ready", "DowngradeRefused").await;
     assert_eq!((&*image(&world, "iot"), world.deleted_pods().len()), ("0.2.0", 3));
     running.stop().await;
 }
@@ -151,7 +147,7 @@ async fn a_bad_image_reaches_two_of_three_namespaces_although_the_operator_resta
     world.until("all are ready", |_| all.iter().all(|it| World::is_ready(&cluster(it)))).await;
     world.brokers.set_connections("fleet-2", 1);
     apply("iot", MISSING_VERSION);
-    until_reason(&world, "Upgrading", "Draining").await;
+    world.until_cluster_reason("Upgrading", "Draining").await;
     futures::future::join_all(running.map(Running::stop)).await;
 
     apply("lab", MISSING_VERSION);
@@ -206,7 +202,7 @@ async fn ready_waits_until_a_version_is_stable_so_that_a_revert_goes_back_one_ve
     pass_two_hours();
     world.until("it has proved stable", is_ready).await;
     apply(MISSING_VERSION);
-    until_reason(&world, "Ready", "Reverted").await;
+    world.until_cluster_reason("Ready", "Reverted").await;
     assert!(world.cluster_message("Ready").contains("rolled back to 0.1.1"));
     running.stop().await;
 }
@@ -218,10 +214,10 @@ async fn a_start_an_upgrade_and_a_scale_out_cause_no_warning_but_a_lost_broker_d
     let running = world.start_until_ready().await;
     world.brokers.set_connections("fleet-1", 1);
     world.apply_cluster(spec("0.2.0", json!({})));
-    until_reason(&world, "Upgrading", "Draining").await;
+    world.until_cluster_reason("Upgrading", "Draining").await;
     world.brokers.set_connections("fleet-1", 0);
     world.until("it is rolled out", World::is_all_ready).await;
-    world.server.put(&world.cluster_path(), |cluster| cluster["spec"]["replicas"] = json!(4));
+    world.set_spec("replicas", json!(4));
     world.until("it has grown", World::is_all_ready).await;
     let revision = |world: &World| world.cluster()["status"]["policy"]["revision"].clone();
     let before = revision(&world);
@@ -270,7 +266,7 @@ async fn the_default_image_is_next_to_the_operators_unless_brokers_already_run_f
         let running =
             super::world::Running::start(world.server.client(), None, &world.brokers, settings);
         world.until("everything is ready", World::is_all_ready).await;
-        world.server.put(&world.cluster_path(), |it| it["spec"]["version"] = json!("0.2.0"));
+        world.set_spec("version", json!("0.2.0"));
         world.until("it is upgraded", |it| it.cluster()["status"]["version"] == "0.2.0").await;
         let pod = world.server.object("/api/v1/namespaces/iot/pods/fleet-0").unwrap();
         assert_eq!(pod["spec"]["containers"][0]["image"], format!("{expected}/mqtt-broker:0.2.0"));

@@ -8,30 +8,25 @@ use operator_core::backup::{Identities, IdentityImport};
 use operator_pki::{AuthorityRequest, CertificateFacts, SecretData, ensure_authority};
 use serde_json::{Value, json};
 
+use super::corporate_pki::encoded;
 use super::world::{Running, World};
 
 const SECRETS: &str = "/api/v1/namespaces/iot/secrets";
 
-fn entry(world: &World, secret: &str, entry: &str) -> String {
-    let secret = world.secret(secret);
-    let content = STANDARD.decode(secret["data"][entry].as_str().unwrap_or_default());
-    String::from_utf8(content.expect("base64")).expect("text")
-}
-
 fn count(world: &World, secret: &str, name: &str) -> usize {
-    entry(world, secret, name).matches("BEGIN CERTIFICATE").count()
+    world.secret_text(secret, name).matches("BEGIN CERTIFICATE").count()
 }
 
 fn config(world: &World) -> Value {
-    let config = world.server.object("/api/v1/namespaces/iot/configmaps/fleet-config");
-    config.unwrap_or_default()["data"].clone()
+    world.config_map("fleet-config")
 }
 
 /// Makes these brokers load their current files.
 pub(super) fn load(world: &World, ordinals: &[u16]) {
     let digest = |pem: &str| Some(Digest::of(pem.as_bytes()).to_string());
     let served = |secret: &str| {
-        let facts = CertificateFacts::from_pem(entry(world, secret, "tls.crt").as_bytes()).ok()?;
+        let facts =
+            CertificateFacts::from_pem(world.secret_text(secret, "tls.crt").as_bytes()).ok()?;
         let not_after = facts.not_after.as_second();
         Some(ServedCertificate { fingerprint: facts.fingerprint, not_after })
     };
@@ -43,7 +38,7 @@ pub(super) fn load(world: &World, ordinals: &[u16]) {
             peer: served(&peer),
             client_trust_digest: config["client-ca.crt"].as_str().and_then(digest),
             admin_trust_digest: config["admin-ca.crt"].as_str().and_then(digest),
-            peer_trust_digest: digest(&entry(world, &peer, "ca.crt")),
+            peer_trust_digest: digest(&world.secret_text(&peer, "ca.crt")),
             ..CertificateStatus::default()
         };
         world.brokers.set_certificates(&format!("fleet-{ordinal}"), status);
@@ -60,9 +55,7 @@ pub(super) fn ids(world: &World, state: &str) -> Vec<Value> {
 }
 
 fn set_authority(world: &World, authority: Value) {
-    world.server.put(&world.cluster_path(), |cluster| {
-        cluster["spec"]["tls"] = json!({"authority": authority});
-    });
+    world.set_spec("tls", json!({"authority": authority}));
 }
 
 /// Reloads these brokers' files until the rotation is in this phase, waiting for the others.
@@ -108,12 +101,8 @@ fn company() -> SecretData {
 
 /// Puts the company's root into the Secret `plant` as the one CA, with this entry as its key.
 fn give(world: &World, company: &SecretData, key: &str) {
-    world.server.put(&format!("{SECRETS}/plant"), |given| {
-        (given["apiVersion"], given["kind"]) = (json!("v1"), json!("Secret"));
-        given["metadata"]["labels"] = json!({"mqtt.dunlin.io/watch": "true"});
-        let [root, key] = ["root.crt", key].map(|name| STANDARD.encode(&company[name]));
-        given["data"] = json!({"tls.crt": root, "tls.key": key, "ca.crt": root});
-    });
+    let [root, key] = ["root.crt", key].map(|name| encoded(&company[name]));
+    world.put_secret("plant", json!({"tls.crt": root, "tls.key": key, "ca.crt": root}));
 }
 
 /// The quickstart under the corporate CA.
@@ -135,43 +124,46 @@ async fn ready() -> (World, Running) {
 async fn a_rotation_of_the_root_outlives_a_kill_in_each_phase() {
     let (world, running) = ready().await;
     assert!(status(&world)["phase"] == "Stable" && config(&world)["authority.json"].is_null());
-    let old_root = entry(&world, "fleet-ca-bundle", "ca.crt");
-    let [server, user] = ["fleet-server", "pump-2-mqtt"].map(|name| entry(&world, name, "tls.crt"));
+    let old_root = world.secret_text("fleet-ca-bundle", "ca.crt");
+    let [server, user] =
+        ["fleet-server", "pump-2-mqtt"].map(|name| world.secret_text(name, "tls.crt"));
 
     let raise = |world: &World| set_authority(world, json!({"rotation": {"root": 1}}));
     let running = kill_half_way(&world, running, raise).await;
-    let next_root = entry(&world, "fleet-ca", "next.root.crt");
+    let next_root = world.secret_text("fleet-ca", "next.root.crt");
     until_phase(&world, "Trusting", &[0, 1]).await;
     assert_eq!(status(&world)["message"], "fleet-2 has not loaded the CA bundles yet");
     until_waiting(&world, &running, 1).await;
-    assert_eq!(entry(&world, "fleet-server", "tls.crt"), server, "nothing is issued yet");
+    assert_eq!(world.secret_text("fleet-server", "tls.crt"), server, "nothing is issued yet");
     let pod = world.server.object("/api/v1/namespaces/iot/pods/fleet-2").expect("the pod");
     assert!(pod["metadata"]["annotations"]["mqtt.dunlin.io/certificates-refreshed"].is_string());
     let both = format!("{old_root}{next_root}");
     for secret in ["fleet-ca-bundle", "fleet-admin", "pump-1-mqtt", "pump-2-mqtt"] {
-        world.until("it has both roots", |world| entry(world, secret, "ca.crt") == both).await;
+        world.until("it has both roots", |world| world.secret_text(secret, "ca.crt") == both).await;
     }
 
     load(&world, &[2]);
     let running = kill_half_way(&world, running, |_| {}).await;
     until_phase(&world, "Issuing", &[0, 2]).await;
     until_waiting(&world, &running, 1).await;
-    assert_eq!(entry(&world, "fleet-ca", "root.crt"), next_root);
+    assert_eq!(world.secret_text("fleet-ca", "root.crt"), next_root);
     assert_eq!(count(&world, "fleet-peer-0", "ca.crt"), 2, "fleet-1 still shows an old leaf");
-    world.until("the user has a new one", |w| entry(w, "pump-2-mqtt", "tls.crt") != user).await;
+    world
+        .until("the user has a new one", |w| w.secret_text("pump-2-mqtt", "tls.crt") != user)
+        .await;
 
     let running = kill_half_way(&world, running, |world| load(world, &[1])).await;
     until_phase(&world, "Retiring", &[0, 1, 2]).await;
     until_waiting(&world, &running, 0).await;
     assert_eq!(count(&world, "fleet-peer-2", "ca.crt"), 1);
-    assert_eq!(entry(&world, "fleet-ca-bundle", "ca.crt"), both);
+    assert_eq!(world.secret_text("fleet-ca-bundle", "ca.crt"), both);
 
     running.kill().await;
     let old = ids(&world, "Retiring").remove(0);
     set_authority(&world, json!({"rotation": {"root": 1, "retire": [old]}}));
     let running = world.start();
     until_phase(&world, "Stable", &[0, 1, 2]).await;
-    assert_eq!(entry(&world, "fleet-ca-bundle", "ca.crt"), next_root);
+    assert_eq!(world.secret_text("fleet-ca-bundle", "ca.crt"), next_root);
     assert_eq!(world.secret("fleet-ca")["data"].as_object().expect("data").len(), 11);
     for reason in ["RotationStarted", "RotationSwitched", "RotationServed", "AuthorityRetired"] {
         assert!(world.has_event(&format!("Normal {reason}")), "{:#?}", world.cluster_events());
@@ -218,7 +210,7 @@ async fn a_cluster_moves_to_an_external_ca_once_its_secret_is_complete_and_devic
     let next = ids(&world, "Next").remove(0);
     set_authority(&world, json!({"secretName": "plant", "rotation": {"trustedRoot": next}}));
     until_phase(&world, "Retiring", &[0, 1, 2]).await;
-    assert_eq!(entry(&world, "fleet-ca-in-force", "root.crt").as_bytes(), company["root.crt"]);
+    assert_eq!(world.secret_text("fleet-ca-in-force", "root.crt").as_bytes(), company["root.crt"]);
     assert!(world.secret("fleet-ca-in-force")["data"]["root.key"].is_null());
     assert_eq!(world.secret("fleet-ca")["data"], own);
 
@@ -256,7 +248,7 @@ async fn a_restore_below_the_same_external_ca_uses_the_archived_intermediates() 
     running.stop().await;
     let name = "fleet-ca-in-force";
     let names = source.secret(name)["data"].as_object().cloned().expect("data");
-    let archived = names.keys().map(|it| (it.clone(), entry(&source, name, it).into_bytes()));
+    let archived = names.keys().map(|it| (it.clone(), source.secret_text(name, it).into_bytes()));
     let identities =
         Identities::collect("iot/fleet".into(), "01K", archived.collect(), std::iter::empty());
     let handover =
@@ -266,7 +258,7 @@ async fn a_restore_below_the_same_external_ca_uses_the_archived_intermediates() 
     let packed = STANDARD.encode(packed.finish().expect("gzip"));
 
     let world = below(&company);
-    world.server.put(&world.cluster_path(), |it| it["spec"]["foundedFrom"] = json!("Backup"));
+    world.set_spec("foundedFrom", json!("Backup"));
     let running = world.start();
     world.until("it has intermediates of its own", |world| !config(world).is_null()).await;
     let own = world.secret(name)["metadata"].take();
@@ -288,17 +280,13 @@ async fn a_restore_below_the_same_external_ca_uses_the_archived_intermediates() 
 #[tokio::test]
 async fn an_edit_is_ready_only_when_every_broker_serves_its_certificate() {
     let (world, _running) = ready().await;
-    let before = entry(&world, "fleet-server", "tls.crt");
-    world.server.put(&world.cluster_path(), |cluster| {
-        cluster["spec"]["tls"] = json!({"subjectAltNames": ["mqtt.example.com"]});
-    });
-    world.until("a new certificate", |it| entry(it, "fleet-server", "tls.crt") != before).await;
+    let before = world.secret_text("fleet-server", "tls.crt");
+    world.set_spec("tls", json!({"subjectAltNames": ["mqtt.example.com"]}));
+    world
+        .until("a new certificate", |it| it.secret_text("fleet-server", "tls.crt") != before)
+        .await;
     load(&world, &[0, 1]);
-    let says = |world: &World, text: &str| {
-        let conditions = world.cluster()["status"]["conditions"].clone();
-        let mut all = conditions.as_array().into_iter().flatten();
-        all.any(|it| it["type"] == "Ready" && it["message"] == text)
-    };
+    let says = |world: &World, text: &str| world.cluster_message("Ready") == text;
     let waiting = "the new server certificate is not served yet by fleet-2";
     world.until(waiting, |it| says(it, waiting)).await;
     load(&world, &[2]);

@@ -16,9 +16,7 @@ fn apply_versions(world: &World, versions: &str) {
 }
 
 fn start(level: u32) -> (World, Running) {
-    let world = World::new();
-    world.brokers.set_feature_level(level);
-    world.apply_quickstart();
+    let world = World::quickstart_at(level);
     apply_versions(&world, FIRST);
     let running = world.start();
     (world, running)
@@ -149,9 +147,7 @@ async fn brokers_without_schema_validation_get_no_schema() {
 #[tokio::test]
 async fn an_invalid_schema_closes_its_topics_in_a_new_cluster_and_later_only_if_required() {
     const INVALID: &str = "versions: [{version: 1, jsonSchema: {type: numbr}}]";
-    let world = World::new();
-    world.brokers.set_feature_level(6);
-    world.apply_quickstart();
+    let world = World::quickstart_at(6);
     let [flagging, later, required] = ["schema/flagging", "schema/later", "schema/required"];
     apply(&world, KEY, &format!("topics: [a], {INVALID}"));
     apply(&world, flagging, &format!("topics: [b], onFailure: {{action: Flag}}, {INVALID}"));

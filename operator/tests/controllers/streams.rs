@@ -32,9 +32,7 @@ fn reading(stream: &str) -> String {
 }
 
 async fn started(level: u32) -> (World, Running) {
-    let world = World::new();
-    world.brokers.set_feature_level(level);
-    world.apply_quickstart();
+    let world = World::quickstart_at(level);
     apply(&world, PLANT, STREAM);
     apply(&world, FILL, RULE);
     let running = world.start();

@@ -19,7 +19,7 @@ impl World {
     }
 
     fn allow(&self, namespaces: Value) {
-        self.server.put(&self.cluster_path(), |it| it["spec"]["allowedNamespaces"] = namespaces);
+        self.set_spec("allowedNamespaces", namespaces);
     }
 
     async fn until_team(&self, plural: &str, reason: &str) {
@@ -34,8 +34,7 @@ impl World {
 
 #[tokio::test]
 async fn a_team_has_access_only_while_it_is_admitted_even_if_the_rest_of_that_edit_is_invalid() {
-    let world = World::quickstart();
-    world.brokers.set_feature_level(REVOCATION_LEVEL);
+    let world = World::quickstart_at(REVOCATION_LEVEL);
     let running = world.start_until_ready().await;
     world.apply_in_team("MqttUser", json!({}));
     let rule = json!({"effect": "Allow", "actions": ["Publish"], "topics": ["paint/booth/#"]});
@@ -69,8 +68,7 @@ async fn a_team_has_access_only_while_it_is_admitted_even_if_the_rest_of_that_ed
 
 #[tokio::test]
 async fn a_team_cannot_keep_a_ca_trusted_for_years_or_revoke_anothers_certificate() {
-    let world = World::quickstart();
-    world.brokers.set_feature_level(REVOCATION_LEVEL);
+    let world = World::quickstart_at(REVOCATION_LEVEL);
     world.allow(json!([{"name": "paint"}]));
     world.apply_in_team("MqttUser", json!({"authentication": {"x509": {"lifetime": "87600h"}}}));
     let running = world.start_until_ready().await;

@@ -53,9 +53,7 @@ async fn until_reported(world: &World, key: &str, field: &str) {
 }
 
 async fn keep_their_records(is_operator_down: bool) {
-    let world = World::new();
-    world.brokers.set_feature_level(8);
-    world.apply_quickstart();
+    let world = World::quickstart_at(8);
     world.edit_rule("first");
     world.apply_acl("limits", spec(LIMITS));
     world.apply_user("pump-1", spec("clientIDs: ['pump-*'], groups: [pumps]"));
@@ -123,11 +121,8 @@ async fn an_unreadable_or_invalid_cluster_without_an_accepted_spec_still_gets_re
     for (field, value) in
         [("spec.replicas", json!(TOO_LARGE)), ("spec.brokerConfig.typo", json!(1))]
     {
-        let world = World::new();
-        world.brokers.set_feature_level(8);
-        world.apply_quickstart();
-        let running = world.start();
-        world.until("all is ready", World::is_all_ready).await;
+        let world = World::quickstart_at(8);
+        let running = world.start_until_ready().await;
         running.stop().await;
         let config = "/api/v1/namespaces/iot/configmaps/fleet-config";
         world.server.put(config, |it| it["data"]["accepted.json"] = json!("{}"));

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 const CA: &str = "/api/v1/namespaces/iot/secrets/fleet-ca";
 const SET: &str = "/apis/apps/v1/namespaces/iot/statefulsets/fleet";
 
-fn claim(world: &World, ordinal: u16) -> Value {
+pub(super) fn claim(world: &World, ordinal: u16) -> Value {
     world.server.object(&format!("{CLAIMS}/data-fleet-{ordinal}")).unwrap_or_default()
 }
 
@@ -164,7 +164,7 @@ async fn a_volume_of_another_cluster_is_reported_with_a_fix_command() {
     let running = world.start();
     world.until("one broker serves", |world| World::is_ready(&world.cluster())).await;
     assert_ne!(cluster_id(&world), "01AAA", "that volume is not one of its brokers'");
-    world.server.put(&world.cluster_path(), |cluster| cluster["spec"]["replicas"] = json!(3));
+    world.set_spec("replicas", json!(3));
     world.until_cluster_reason("Ready", "ClusterIDMismatch").await;
     let message = world.cluster_message("Ready");
     assert!(message.contains("kubectl -n iot delete pvc data-fleet-1 --wait=false"), "{message}");
@@ -182,9 +182,7 @@ async fn a_size_that_the_storage_class_refuses_can_be_reverted() {
     world.until("everything is ready", World::is_all_ready).await;
     world.server.refuse(&format!("PATCH {CLAIMS}"));
     let set = |size: &str| {
-        world.server.put(&world.cluster_path(), |cluster| {
-            cluster["spec"]["storage"] = json!({"size": size});
-        });
+        world.set_spec("storage", json!({"size": size}));
     };
     set("20Gi");
     world.until_cluster_reason("Ready", "VolumeNotGrown").await;

@@ -11,6 +11,7 @@ use operator::kubernetes::Settings;
 pub(crate) use operator::test_support::Running;
 use operator::test_support::{FakeBrokers, settings};
 use serde_json::{Value, json};
+use test_servers::{condition, secret_value};
 use tokio::task::JoinHandle;
 
 pub(crate) const GROUP: &str = "/apis/mqtt.dunlin.io/v1alpha1/namespaces/iot";
@@ -57,6 +58,13 @@ impl World {
     pub(crate) fn quickstart() -> Self {
         let world = Self::new();
         world.apply_quickstart();
+        world
+    }
+
+    /// The quickstart, with brokers of this feature level.
+    pub(crate) fn quickstart_at(level: u32) -> Self {
+        let world = Self::quickstart();
+        world.brokers.set_feature_level(level);
         world
     }
 
@@ -161,6 +169,17 @@ impl World {
         self.server.object(&format!("/api/v1/namespaces/iot/secrets/{name}")).unwrap_or_default()
     }
 
+    /// The decoded value of a key of a Secret, or an empty string.
+    pub(crate) fn secret_text(&self, name: &str, key: &str) -> String {
+        String::from_utf8(secret_value(&self.secret(name), key).unwrap_or_default()).expect("text")
+    }
+
+    /// The `data` of a ConfigMap, or `null`.
+    pub(crate) fn config_map(&self, name: &str) -> Value {
+        let map = self.server.object(&format!("/api/v1/namespaces/iot/configmaps/{name}"));
+        map.unwrap_or_default()["data"].take()
+    }
+
     /// Edits the rule, so that the policy changes.
     pub(crate) fn edit_rule(&self, topic: &str) {
         self.server.put(&self.acl_path("pumps"), |acl| {
@@ -260,19 +279,16 @@ impl World {
 
     pub(crate) fn is_ready(object: &Value) -> bool {
         let generation = &object["metadata"]["generation"];
-        condition(object, "Ready").is_some_and(|ready| {
-            ready["status"] == "True" && ready["observedGeneration"] == *generation
-        })
+        let ready = condition(object, "Ready");
+        ready["status"] == "True" && ready["observedGeneration"] == *generation
     }
 
     pub(crate) fn message(object: &Value, type_: &str) -> String {
-        let found = condition(object, type_);
-        found.and_then(|c| c["message"].as_str()).unwrap_or_default().to_owned()
+        condition(object, type_)["message"].as_str().unwrap_or_default().to_owned()
     }
 
     pub(crate) fn reason(object: &Value, type_: &str) -> String {
-        let found = condition(object, type_);
-        found.and_then(|c| c["reason"].as_str()).unwrap_or_default().to_owned()
+        condition(object, type_)["reason"].as_str().unwrap_or_default().to_owned()
     }
 
     pub(crate) fn is_all_ready(&self) -> bool {
@@ -301,11 +317,6 @@ pub(crate) fn fill(object: &mut Value, kind: &str, spec: Value) {
     object["apiVersion"] = json!("mqtt.dunlin.io/v1alpha1");
     object["kind"] = json!(kind);
     object["spec"] = spec;
-}
-
-fn condition<'a>(object: &'a Value, type_: &str) -> Option<&'a Value> {
-    let conditions = object["status"]["conditions"].as_array()?;
-    conditions.iter().find(|condition| condition["type"] == type_)
 }
 
 /// Creates the StatefulSet's pods and updates its status, as Kubernetes does.

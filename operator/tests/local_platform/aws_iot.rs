@@ -11,7 +11,7 @@ const POLICY: &str = r#"{"Version": "2012-10-17", "Statement": [
 /// Returns whether the command succeeded, and its output.
 fn run(command: &mut Command) -> (bool, String) {
     let output = command.output().unwrap();
-    (output.status.success(), String::from_utf8([output.stdout, output.stderr].concat()).unwrap())
+    (output.status.success(), test_kit::printed(&output))
 }
 
 #[test]

@@ -4,20 +4,14 @@ use std::path::Path;
 use std::process::Command;
 
 use serde_json::Value;
+use test_kit::outcome;
 
 use super::support::{LocalFixture, OPERATOR, broker};
 
 const FLEET: &str = "--devices 50000 --rate 0.1 --payload 512 --qos 1 --offline 10%";
 
-/// The output, or the error message.
-fn run(command: &mut Command) -> Result<String, String> {
-    let output = command.output().unwrap();
-    let text = |bytes| String::from_utf8(bytes).unwrap();
-    if output.status.success() { Ok(text(output.stdout)) } else { Err(text(output.stderr)) }
-}
-
 fn plan(arguments: &str) -> Result<String, String> {
-    run(Command::new(OPERATOR).arg("plan").args(arguments.split(' ')))
+    outcome(Command::new(OPERATOR).arg("plan").args(arguments.split(' ')))
 }
 
 #[test]
@@ -119,7 +113,7 @@ fn a_plan_reads_the_figures_that_the_benchmark_writes() {
     let arguments = "capacity --devices 120 --clients 30 --rates 100 --seconds 1";
     let mut command = Command::new(bench);
     command.args(arguments.split(' ')).arg("--binaries").arg(broker().unwrap().parent().unwrap());
-    run(command.arg("--file").arg(&file)).unwrap();
+    outcome(command.arg("--file").arg(&file)).unwrap();
     let json = plan(&format!("--devices 9 --rate 1 -o json --figures {}", file.display())).unwrap();
     let json: Value = serde_json::from_str(&json).unwrap();
     assert_eq!(json["figures"]["command"], format!("mqtt-bench {arguments}"));
@@ -138,7 +132,7 @@ fn the_benchmark_of_a_fleet_runs_with_tiny_sizes() {
     let mut command = Command::new(bench);
     // The kernel does not count writes to an in-memory /tmp.
     command.args(arguments.split(' ')).env("TMPDIR", env!("CARGO_TARGET_TMPDIR"));
-    let table = run(&mut command).unwrap();
+    let table = outcome(&mut command).unwrap();
     for row in [
         "workers: 16",
         "30 offline sessions",

@@ -25,15 +25,9 @@ fn running(replicas: u8) -> Option<LocalFixture> {
     Some(env)
 }
 
-/// A command's stdout and stderr.
-fn said(env: &LocalFixture, line: &str) -> String {
-    let output = env.ctl(line).output().unwrap();
-    String::from_utf8([output.stdout, output.stderr].concat()).unwrap()
-}
-
 #[track_caller]
 fn assert_says(env: &LocalFixture, line: &str, part: &str) {
-    let text = said(env, line);
+    let text = env.said(line);
     assert!(text.contains(part), "{line}: {text}");
 }
 
@@ -78,7 +72,7 @@ fn a_failed_restore_and_its_backup_point_to_the_page_with_their_reasons() {
     apply_backup(&env, "empty", "fleet", "@yearly");
     for reason in ["ArchiveMissing", "ClusterNotReady"] {
         let advice = format!("{reason} under Conditions in docs/reference/backups.md");
-        env.until(&advice, || said(&env, "status").contains(&advice));
+        env.until(&advice, || env.said("status").contains(&advice));
     }
 }
 
@@ -136,17 +130,17 @@ fn the_last_broker_answers_for_a_cluster_without_quorum_and_operator() {
     let Some(env) = running(3) else { return };
     let (_operator, brokers) = (Hung::new(env.operator_pid()), env.broker_pids());
     test_kit::signal("KILL", brokers[0]);
-    env.until("one loss", || said(&env, "status").contains("  2 of 3 voters are reachable"));
+    env.until("one loss", || env.said("status").contains("  2 of 3 voters are reachable"));
     test_kit::signal("KILL", brokers[1]);
-    env.until("a fenced broker", || said(&env, "status").contains("all clients are disconnected"));
-    let status = said(&env, "status");
+    env.until("a fenced broker", || env.said("status").contains("all clients are disconnected"));
+    let status = env.said("status");
     let problem = "1. mqttcluster/fleet: it has no quorum: 1 of 3 voters are reachable";
     assert!(status.contains(problem) && !status.contains("\n2. "), "{status}");
     assert!(status.contains("NoQuorum") && !status.contains("Leader"), "{status}");
     assert_says(&env, "devices -o json", "\"devices\"");
     assert_says(&env, "why device/pump-17", "Its state is unknown");
     assert_says(&env, "can pump-17 publish fleet/pump-17/telemetry/a", "yes\n");
-    env.until("a plan", || said(&env, "recover --dry-run").contains("log of fleet-2 ends"));
+    env.until("a plan", || env.said("recover --dry-run").contains("log of fleet-2 ends"));
     assert_says(&env, "backup -f m", "fleet-2 has no quorum, so this backup may lack");
 }
 
@@ -160,7 +154,7 @@ fn a_cluster_that_lost_two_disks_is_recovered_only_after_confirmation() {
     );
     assert_says(&env, "recover --yes", "has a quorum");
     apply_backup(&env, "yearly", "fleet", "0 0 1 1 *");
-    env.until("an archive", || said(&env, "backup --run yearly").contains("yearly wrote"));
+    env.until("an archive", || env.said("backup --run yearly").contains("yearly wrote"));
     env.stop();
     for lost in ["data/fleet-0", "data/fleet-1"] {
         std::fs::remove_dir_all(env.state(lost)).unwrap();
@@ -190,7 +184,7 @@ fn a_publisher_skips_a_broker_that_hangs() {
     env.until("the report", || {
         env.object("mqc", "fleet")["status"]["brokers"][0]["state"] != "Serving"
     });
-    let text = said(&env, "publish -u pump-17 -q 0 denied x");
+    let text = env.said("publish -u pump-17 -q 0 denied x");
     assert!(text.contains("does not report a denial") && !text.contains("fleet-0"), "{text}");
 }
 
@@ -198,7 +192,7 @@ fn a_publisher_skips_a_broker_that_hangs() {
 fn commands_accept_names_in_the_form_that_they_print() {
     let Some(env) = running(1) else { return };
     env.edit("users.yaml", "password: {}", "password: {}\n  username: Pump_17");
-    env.until("the username", || said(&env, "why Pump_17").contains("mqttuser/pump-17"));
+    env.until("the username", || env.said("why Pump_17").contains("mqttuser/pump-17"));
     assert_says(&env, "why user Pump_17", "mqttuser/pump-17");
     assert_says(&env, "drain broker/fleet-0 --undo", "fleet-0 accepts clients");
     assert_says(&env, "logs pod/fleet-0", "listening");
@@ -220,6 +214,6 @@ fn a_cluster_that_awaits_a_file_has_one_problem_and_names_the_command() {
     let Some(mut env) = LocalFixture::with_brokers() else { return };
     env.edit("cluster.yaml", "replicas: 3", "replicas: 1\n  foundedFrom: Backup");
     env.up();
-    env.until("one problem", || said(&env, "status").contains("ctl restore fleet -f FILE\n\n"));
+    env.until("one problem", || env.said("status").contains("ctl restore fleet -f FILE\n\n"));
     assert_says(&env, "status", "1. mqttcluster/fleet: BackupAwaited");
 }

@@ -47,7 +47,7 @@ fn the_commands_find_a_users_provider_and_groups() {
         ("why user/eve", false, "has no \"user/eve\""),
     ] {
         let output = env.ctl(line).output().unwrap();
-        let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+        let text = test_kit::printed(&output);
         assert!(output.status.success() == is_yes && text.contains(part), "{line}: {text}");
     }
 }

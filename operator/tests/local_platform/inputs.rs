@@ -2,22 +2,17 @@
 
 use std::process::Command;
 
+use test_kit::authorisation::manifest;
+
 use super::extensions::{FIELDS, refusing, until_refused};
 use super::support::{LocalFixture, OPERATOR};
-
-fn manifest(kind: &str, spec: &str) -> String {
-    format!(
-        "apiVersion: mqtt.dunlin.io/v1alpha1\nkind: {kind}\nmetadata: {{name: filter}}\n\
-         spec: {{clusterRef: {{name: fleet}}, {spec}}}\n"
-    )
-}
 
 /// Writes an extension and its module to the subdirectory `sub`.
 fn add_extension(env: &LocalFixture, more: &str) {
     std::fs::create_dir(env.manifest("sub")).unwrap();
     std::fs::write(env.manifest("sub/a.wasm"), refusing("from sub", 0)).unwrap();
     let spec = format!("{FIELDS}, module: {{file: a.wasm}}{more}");
-    env.write("sub/filter.yaml", &manifest("MqttExtension", &spec));
+    env.write("sub/filter.yaml", &manifest("MqttExtension", "filter", &spec));
 }
 
 #[test]
@@ -60,7 +55,7 @@ fn dry_runs_take_files_and_directories() {
         "{kind: Secret, apiVersion: v1, metadata: {name: key}, stringData: {a: b}}",
     );
     let rule = r#"sql: 'SELECT 6 * 7 AS n FROM "t"', actions: [{republish: {topic: out}}]"#;
-    env.write("rule.yaml", &manifest("MqttRule", rule));
+    env.write("rule.yaml", &manifest("MqttRule", "filter", rule));
     for (kind, expected) in [("extension", "from sub"), ("rule", "42")] {
         let output =
             env.ctl(&format!("{kind} test -f m -f m/sub -f m/rule.yaml")).output().unwrap();

@@ -1,5 +1,6 @@
 //! Tests a rule, a sink and a bridge in local mode, with a real broker and database.
 
+use test_kit::authorisation::manifest;
 use test_servers::{DATABASE, PASSWORD, Postgres, USER};
 
 use super::support::LocalFixture;
@@ -8,11 +9,7 @@ const RULE: &str = r#"sql: 'SELECT topic, int(payload) AS number FROM "fleet/+/t
     actions: [{sink: {name: db, statement: 'INSERT INTO flows VALUES (${topic}, ${number})'}}]"#;
 
 pub(crate) fn apply(env: &LocalFixture, kind: &str, name: &str, fields: &str) {
-    let manifest = format!(
-        "{{apiVersion: mqtt.dunlin.io/v1alpha1, kind: {kind}, metadata: {{name: {name}}}, \
-         spec: {{clusterRef: {{name: fleet}}, {fields}}}}}\n"
-    );
-    env.write(&format!("{name}.yaml"), &manifest);
+    env.write(&format!("{name}.yaml"), &manifest(kind, name, fields));
 }
 
 fn publish(env: &LocalFixture) {

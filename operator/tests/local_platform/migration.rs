@@ -8,6 +8,8 @@ use std::process::Command;
 use broker_policy::PasswordHash;
 use serde_json::{Value, json};
 
+use super::support::OPERATOR;
+
 /// It holds the sessions of the user `u`.
 const DATABASE: &[u8] =
     include_bytes!("../../../broker/shared/mosquitto/tests/databases/2.0.11.db");
@@ -57,10 +59,7 @@ impl Directory {
 
     /// Standard output, or standard error after a failure.
     pub(super) fn run(&self, line: &str) -> Result<String, String> {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_mqtt-operator"));
-        let output = command.args(line.split(' ')).current_dir(&self.0).output().unwrap();
-        let text = |bytes| String::from_utf8(bytes).unwrap();
-        if output.status.success() { Ok(text(output.stdout)) } else { Err(text(output.stderr)) }
+        test_kit::outcome(Command::new(OPERATOR).args(line.split(' ')).current_dir(&self.0))
     }
 
     #[track_caller]

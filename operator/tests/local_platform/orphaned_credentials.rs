@@ -15,7 +15,7 @@ const FILES: [&str; 2] = ["secrets/pump-17-mqtt/password", "secrets/control-room
 
 fn ctl(env: &LocalFixture, line: &str) -> String {
     let output = env.ctl(line).env("USER", "ann").output().unwrap();
-    String::from_utf8([output.stdout, output.stderr].concat()).unwrap()
+    test_kit::printed(&output)
 }
 
 fn held(env: &LocalFixture) -> [String; 2] {

@@ -4,6 +4,7 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 
 use serde_json::{Value, json};
+use test_servers::{manifest, watched_secret};
 
 use super::support::LocalFixture;
 
@@ -15,9 +16,8 @@ fn env() -> Option<LocalFixture> {
 }
 
 fn set_authority(env: &LocalFixture, authority: &Value) {
-    let cluster = json!({"apiVersion": "mqtt.dunlin.io/v1alpha1", "kind": "MqttCluster",
-        "metadata": {"name": "fleet"}, "spec": {"version": "0.1.0", "tls": {"authority": authority}}});
-    env.write("cluster.yaml", &cluster.to_string());
+    let spec = json!({"version": "0.1.0", "tls": {"authority": authority}});
+    env.write("cluster.yaml", &manifest("MqttCluster", "fleet", spec).to_string());
 }
 
 fn until_phase(env: &LocalFixture, phase: &str) -> Value {
@@ -108,10 +108,9 @@ const COMPANY: &str = "set -e
 
 fn give(env: &LocalFixture, company: &Path, certificate: &str, key: &str) {
     let read = |file: &str| std::fs::read_to_string(company.join(file)).unwrap();
-    let secret = json!({"apiVersion": "v1", "kind": "Secret",
-        "metadata": {"name": "plant", "labels": {"mqtt.dunlin.io/watch": "true"}},
-        "stringData": {"tls.crt": read(certificate), "tls.key": read(key), "ca.crt": read("root.crt")}});
-    env.write("plant.yaml", &secret.to_string());
+    let entries =
+        json!({"tls.crt": read(certificate), "tls.key": read(key), "ca.crt": read("root.crt")});
+    env.write("plant.yaml", &watched_secret("plant", entries).to_string());
 }
 
 #[test]

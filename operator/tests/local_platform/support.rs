@@ -5,6 +5,7 @@ use std::process::{Command, Output, Stdio};
 
 use serde_json::Value;
 use test_kit::{DEADLINE, Process, within};
+use test_servers::condition;
 
 pub(crate) const OPERATOR: &str = env!("CARGO_BIN_EXE_mqtt-operator");
 
@@ -153,6 +154,11 @@ impl LocalFixture {
         command
     }
 
+    /// All that `mqtt-operator ctl` prints, whatever its exit code.
+    pub(crate) fn said(&self, line: &str) -> String {
+        test_kit::printed(&self.ctl(line).output().unwrap())
+    }
+
     /// Runs a command in another directory, without specifying the state directory.
     pub(crate) fn run_in(&self, dir: &Path, what: &str) -> Output {
         let mut command = Command::new(OPERATOR);
@@ -173,12 +179,8 @@ impl LocalFixture {
 
     /// The cluster at a moment when it is Ready. An election or a slow broker may end that at once.
     pub(crate) fn ready_cluster(&self) -> Value {
-        let is_ready = |one: &Value| one["type"] == "Ready" && one["status"] == "True";
-        let ready = || {
-            let cluster = self.object("mqc", "fleet");
-            let found = cluster["status"]["conditions"].as_array()?.iter().any(is_ready);
-            found.then_some(cluster)
-        };
+        let is_ready = |cluster: &Value| condition(cluster, "Ready")["status"] == "True";
+        let ready = || Some(self.object("mqc", "fleet")).filter(is_ready);
         let found = within(DEADLINE).until("the cluster to be Ready", ready);
         found.unwrap_or_else(|error| panic!("{error}\nup printed:\n{}", self.printed()))
     }
@@ -186,11 +188,7 @@ impl LocalFixture {
     /// Status and message of a condition.
     pub(crate) fn condition(&self, kind: &str, name: &str, type_: &str) -> (String, String) {
         let object = self.object(kind, name);
-        let conditions = object["status"]["conditions"].as_array().cloned().unwrap_or_default();
-        let found = conditions.iter().find(|condition| condition["type"] == type_);
-        let text = |field: &str| {
-            found.and_then(|found| found[field].as_str()).unwrap_or_default().to_owned()
-        };
+        let text = |field| condition(&object, type_)[field].as_str().unwrap_or_default().to_owned();
         (text("status"), text("message"))
     }
 

@@ -19,10 +19,7 @@ fn a_team_publishes_below_its_prefix_and_within_its_quota_until_its_namespace_is
     env.write("team.yaml", TEAM);
     env.edit("cluster.yaml", "replicas: 1", &format!("replicas: 1\n  {ALLOWED}"));
     env.up_until_ready();
-    let says = |line: &str, part: &str| {
-        let output = env.ctl(line).output().unwrap();
-        String::from_utf8([output.stdout, output.stderr].concat()).unwrap().contains(part)
-    };
+    let says = |line: &str, part: &str| env.said(line).contains(part);
     let publishes = |line: &str| {
         env.ctl(&format!("-n paint publish -u pump-17 {line} x")).output().unwrap().status.success()
     };

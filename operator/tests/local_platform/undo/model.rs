@@ -2,6 +2,7 @@
 
 use serde_json::Value;
 use test_kit::authorisation::{ACTIONS, Attempt, Reference, Rule, covers};
+use test_servers::condition;
 
 use super::client::{Client, Source, TOPIC};
 
@@ -14,10 +15,6 @@ pub(super) fn items(list: &Value) -> impl Iterator<Item = &Value> {
 
 fn texts(list: &Value) -> impl Iterator<Item = &str> {
     items(list).filter_map(Value::as_str)
-}
-
-pub(super) fn condition<'a>(object: &'a Value, type_: &str) -> &'a Value {
-    items(&object["status"]["conditions"]).find(|it| it["type"] == type_).unwrap_or(&Value::Null)
 }
 
 pub(super) fn reason(object: &Value) -> &str {

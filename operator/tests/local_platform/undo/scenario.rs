@@ -4,10 +4,11 @@ use anyhow::{Context as _, Result, ensure};
 use mqtt_client::ProtocolVersion;
 use serde_json::{Value, json};
 use test_kit::{DEADLINE, Wait, within};
+use test_servers::condition;
 
 use super::client::{Client, Presence, Source, credentials};
 use super::edits::{self, Edit, hash};
-use super::model::{Model, condition, items, reason};
+use super::model::{Model, items, reason};
 use super::{FINAL, Loss};
 use crate::local_platform::support::{LocalFixture, is_alive};
 
