@@ -86,3 +86,15 @@ test("a rejected connection shows its reason, and needs attention only until the
   await expect(attention).not.toContainText("forgetful");
   await expect(attention).toContainText("stranger");
 });
+
+test("a device that only pings counts as silent, but not as unseen", async ({ page }) => {
+  await cluster().open(page, "/clients/devices");
+  for (const [label, condition] of [
+    ["Silent for a day", "not_published_for_seconds"],
+    ["Not seen for a day", "not_seen_for_seconds"],
+  ] as const) {
+    const query = page.waitForRequest((it) => it.url().endsWith("/devices/list") && condition in it.postDataJSON());
+    await button(page, label).click();
+    expect((await query).postDataJSON()[condition]).toBe(86_400);
+  }
+});

@@ -227,9 +227,9 @@ fn a_failed_login_with_its_client_id_neither_blames_an_online_device_nor_hides_i
 fn allowing_one_of_two_denied_topics_does_not_end_the_problem() {
     let mut fleet = Fleet::new(false);
     let denied = ["up", "other"].map(|it| (AclType::PublishClientSend, it, false));
-    for rules in [&denied[..], &denied[1..]] {
+    for (rules, topics) in [(&denied[..], ["up", "other"]), (&denied[1..], ["other", "up"])] {
         fleet.rig.commit_policy(policy(&["ann"], rules));
-        ["up", "other"].iter().for_each(|it| fleet.up(it, "1"));
+        topics.iter().for_each(|it| fleet.up(it, "1"));
         assert_eq!(fleet.refusal().as_deref(), Some("publish_denied"));
     }
 }
