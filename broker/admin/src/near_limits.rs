@@ -220,7 +220,7 @@ pub(super) async fn watch(context: AdminContext) {
                     used = usage.used,
                     max = usage.max,
                     largest_users = %near.largest_text(),
-                    "a shared limit is {}: at the limit, its largest users are refused first",
+                    "a shared limit is {}: the cluster's status says what to do",
                     if is_reached(usage) { "reached" } else { "nearly reached" },
                 );
             }

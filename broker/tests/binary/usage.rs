@@ -64,9 +64,8 @@ fn a_limit_that_is_reached_names_its_largest_users_in_the_status_and_the_log() {
         let limits = broker.status().near_limits.into_iter();
         limits.map(|it| format!("{}: {}", it.limit, it.largest_text())).eq(expected).then_some(())
     });
-    let line = broker
-        .process
-        .log("a shared limit is reached: at the limit, its largest users are refused first");
+    let line =
+        broker.process.log("a shared limit is reached: the cluster's status says what to do");
     assert!(
         line["largest_users"].as_str().unwrap().starts_with(r#"user "pump" with 10"#),
         "{line}"

@@ -53,10 +53,13 @@ fn refusal(evidence: &Evidence) -> Option<(DeviceRefusal, LossReason)> {
         let reason = LossReason::DeadLettered;
         (DeviceRefusal { at_ms, kind: reason.kind(), topic: Some(topic), rule: queue }, reason)
     });
+    // The failed login may be another client's.
+    let has_own_problem =
+        registered.is_some() && evidence.device.as_ref().is_some_and(|it| it.online);
     let rejected = evidence
         .rejected
         .as_ref()
-        .filter(|it| is_named(it))
+        .filter(|it| is_named(it) && !has_own_problem)
         .map(|it| (refusal_of(it), LossReason::ConnectRejected));
     [dead_letter, rejected, registered].into_iter().flatten().max_by_key(|it| it.0.at_ms)
 }
@@ -198,18 +201,20 @@ fn summary(
 mod tests {
     use super::*;
 
-    fn verdict(device: Device, is_disk_low: bool) -> Option<DeviceVerdict> {
-        let (device, dormant) = (Some(device), Vec::new());
-        diagnose(Evidence {
-            device,
+    fn evidence(device: Device) -> Evidence {
+        Evidence {
+            device: Some(device),
             rejected: None,
             dead_letter: None,
-            dormant,
+            dormant: Vec::new(),
             is_enabled: true,
             has_quorum: true,
-            is_disk_low,
-        })
-        .verdict
+            is_disk_low: false,
+        }
+    }
+
+    fn verdict(device: Device, is_disk_low: bool) -> Option<DeviceVerdict> {
+        diagnose(Evidence { is_disk_low, ..evidence(device) }).verdict
     }
 
     #[test]
@@ -224,6 +229,19 @@ mod tests {
             (device.is_refusal_current, device.disconnect_reason) = (true, Some(reason.into()));
             assert_eq!(verdict(device, false), Some(expected));
         }
+    }
+
+    #[test]
+    fn a_failed_login_does_not_hide_the_problem_of_an_online_device() {
+        let (mut device, kind) = (Device::default(), RefusalKind::Publish);
+        device.refusal = Some(DeviceRefusal { at_ms: 1, kind, topic: None, rule: String::new() });
+        device.refusal_reason = Some("publish_denied".into());
+        (device.is_refusal_current, device.online) = (true, true);
+        let event = r#"{"at_ms": 2, "first_at_ms": 2, "count": 1, "broker": "b", "kind": "refused",
+            "client_id": "pump", "reason": "wrong password"}"#;
+        let evidence =
+            Evidence { rejected: serde_json::from_str(event).unwrap(), ..evidence(device) };
+        assert_eq!(diagnose(evidence).refusal.unwrap().kind, kind);
     }
 
     #[test]

@@ -115,7 +115,7 @@ impl Engine {
         self.durable.drop_will(session);
         let lives_here = session.durable.is_none() && session.taken_over_by().is_none();
         if let Some(connection) = self.connections.of_session(session) {
-            self.close(now, connection.id, Some(Fault::Administrator), WillAction::Dropped);
+            self.close(now, connection.id, Some(Fault::Erased), WillAction::Dropped);
         }
         if lives_here {
             self.erase_session(now, slot);

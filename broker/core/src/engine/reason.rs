@@ -32,6 +32,8 @@ pub(super) enum Fault {
     IdLength,
     /// An administrator ends the connection.
     Administrator,
+    /// The client's user is being erased, so no record of a problem may name it.
+    Erased,
     /// The client is being rebalanced to another broker.
     Moved,
     /// An external user's login is no longer valid.
@@ -140,7 +142,7 @@ impl Fault {
             Self::Banned { is_in: false, .. } => ReasonCode::Banned,
             Self::Banned { .. } | Self::Revoked => ReasonCode::AdministrativeAction,
             Self::Login(LoginEnd::Expired) => ReasonCode::MaximumConnectTime,
-            Self::Administrator | Self::Login(_) => ReasonCode::AdministrativeAction,
+            Self::Administrator | Self::Erased | Self::Login(_) => ReasonCode::AdministrativeAction,
         }
     }
 
@@ -163,7 +165,7 @@ impl Fault {
             Self::Banned { kind, until, .. } => Some(ban_reason(*kind, *until).into()),
             Self::Login(end) => Some(end.text().into()),
             Self::Moved => Some("the cluster is rebalancing clients: reconnect".into()),
-            Self::Administrator => {
+            Self::Administrator | Self::Erased => {
                 Some("an administrator or an extension disconnected this client".into())
             }
         }

@@ -160,6 +160,7 @@ impl Emitter<'_> {
                         split_camel_case(&format!("{:?}", fault.reason_code())).into()
                     });
                 loss = match fault.reason_code() {
+                    _ if fault == Fault::Erased => None,
                     _ if matches!(
                         fault,
                         Fault::Login(_) | Fault::Revoked | Fault::Banned { .. }

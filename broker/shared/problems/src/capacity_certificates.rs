@@ -50,7 +50,12 @@ const LIMITS: [Limit; 14] = [
     ),
     ("queued messages", |usage| usage.queued_messages, QUEUES_FULL, LONG_QUEUES),
     ("queued bytes", |usage| usage.queued_bytes, QUEUES_FULL, LONG_QUEUES),
-    ("session queue", |_| Fill::default(), "a session's queue refuses its publishers", LONG_QUEUES),
+    (
+        "session queue",
+        |_| Fill::default(),
+        "a session's queue refuses its publishers",
+        "`devices --refused` lists the full queues. Make their clients read, delete their sessions, or raise the limit.",
+    ),
     ("retained messages", |usage| usage.retained_messages, NOT_RETAINED, OLD_RETAINED),
     ("retained bytes", |usage| usage.retained_bytes, NOT_RETAINED, OLD_RETAINED),
     ("delayed messages", |_| Fill::default(), NOT_DELAYED, MANY_DELAYED),

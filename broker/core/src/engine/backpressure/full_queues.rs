@@ -204,7 +204,9 @@ impl Backpressure<'_> {
             self.router.unsubscribe(marker, slot);
             store.markers.set(marker, false);
         }
-        if self.config.sessions.rejects_when_full() && wanted.is_some() {
+        // A burst can fill the queue of a subscriber that keeps up.
+        let is_stalled = self.full_session(now, slot).is_some_and(|it| !it.is_keeping_up(now));
+        if self.config.sessions.rejects_when_full() && is_stalled {
             self.deliveries().announce_loss(now, slot.into(), LossReason::QueueFull, None, "");
         }
         self.full_queues.markers.extend(wanted.map(|it| (slot, it)));

@@ -22,7 +22,7 @@ impl Session {
     }
 
     /// Whether its client is connected, and has no old message.
-    fn is_keeping_up(&self, now: Millis) -> bool {
+    pub(super) fn is_keeping_up(&self, now: Millis) -> bool {
         let oldest = self.in_flight.oldest_since().or_else(|| Some(self.queue.front()?.since));
         self.connection.is_some() && oldest.is_none_or(|it| it.is_recent(now))
     }

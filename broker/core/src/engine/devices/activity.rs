@@ -27,24 +27,33 @@ pub(super) struct Activity {
 #[derive(Debug)]
 pub(super) struct Problem {
     pub(super) reason: LossReason,
-    pub(super) topic: Option<String>,
+    pub(super) topic: Option<Box<str>>,
     /// When it last occurred, and how many messages the connection had been sent by then.
     pub(super) at: Millis,
     pub(super) sent: u64,
     /// Whether a message has since shown its [`Recovery`].
     pub(super) has_succeeded: bool,
-    /// A refused subscription that this has replaced. The client does not repeat it.
+    /// What is reported next: a refused subscription that this has replaced, which the client does not
+    /// repeat, or another topic that has failed for the same reason.
     pub(super) displaced: Option<Box<Self>>,
     /// The reasons that were reported since a time, as bits.
     reported: (u32, Millis),
 }
 
 impl Problem {
-    /// Notes that the loss has recurred. Its latest topic must succeed, since others may be fixed.
+    fn new(reason: LossReason, topic: Option<&str>, (at, sent): (Millis, u64)) -> Self {
+        let topic = topic.map(|it| truncate(it).into());
+        Self { reason, topic, at, sent, has_succeeded: false, displaced: None, reported: (0, at) }
+    }
+
+    /// Notes that the loss has recurred.
     fn record_repeat(&mut self, (now, sent): (Millis, u64), topic: Option<&str>) {
-        (self.at, self.sent, self.has_succeeded) = (now, sent, false);
-        if let Some((known, topic)) = self.topic.as_mut().zip(topic) {
-            truncate(topic).clone_into(known);
+        let is_per_topic =
+            matches!(self.reason.recovery(), Recovery::Publish | Recovery::Subscribe);
+        if !is_per_topic || self.topic.as_deref() == topic.map(truncate) {
+            (self.at, self.sent, self.has_succeeded) = (now, sent, false);
+        } else if self.displaced.as_ref().is_none_or(|it| it.has_succeeded) {
+            self.displaced = Some(Box::new(Self::new(self.reason, topic, (now, sent))));
         }
     }
 
@@ -57,6 +66,7 @@ impl Problem {
             Recovery::Publish => is_same_topic,
             _ => false,
         };
+        self.displaced.iter_mut().for_each(|it| it.record_success(publish));
     }
 }
 
@@ -92,13 +102,12 @@ impl Activity {
         let is_due = may_report && reported.0 & (1 << reason as u32) == 0;
         if is_due {
             reported.0 |= 1 << reason as u32;
-            let topic = topic.map(|it| truncate(it).into());
             let displaced = self.problem.take().and_then(|mut it| {
                 let earlier = it.displaced.take();
                 if it.reason.recovery() == Recovery::Subscribe { Some(it) } else { earlier }
             });
             let problem =
-                Problem { reason, topic, at: now, sent, has_succeeded: false, displaced, reported };
+                Problem { displaced, reported, ..Problem::new(reason, topic, (now, sent)) };
             self.problem = Some(Box::new(problem));
         }
         is_due

@@ -1,5 +1,7 @@
 //! Tests which client a loss is attributed to, and for how long.
 
+use broker_admin_api::PersonRequest;
+
 use super::*;
 
 #[test]
@@ -194,6 +196,8 @@ fn a_queue_that_refuses_publishers_is_blamed_on_its_subscriber_until_it_drains()
         let pump = rig.client("pump");
         rig.wait(SETTLED);
         (1..=4).for_each(|id| rig.send(pump, &Packet::Publish(publish("t", AtLeastOnce, id, "1"))));
+        let is_blamed = rig.effects.iter().any(|it| matches!(it, Effect::Dropping { .. }));
+        assert!(is_durable || !is_blamed, "it may only be a burst");
         let reason = |rig: &mut Rig, name| {
             rig.wait(2 * SETTLED);
             let device = rig.device(name);
@@ -224,12 +228,33 @@ fn a_failed_login_with_its_client_id_neither_blames_an_online_device_nor_hides_i
 }
 
 #[test]
-fn allowing_one_of_two_denied_topics_does_not_end_the_problem() {
-    let mut fleet = Fleet::new(false);
-    let denied = ["up", "other"].map(|it| (AclType::PublishClientSend, it, false));
-    for (rules, topics) in [(&denied[..], ["up", "other"]), (&denied[1..], ["other", "up"])] {
-        fleet.rig.commit_policy(policy(&["ann"], rules));
-        topics.iter().for_each(|it| fleet.up(it, "1"));
-        assert_eq!(fleet.refusal().as_deref(), Some("publish_denied"));
+fn of_two_denied_topics_the_one_that_is_still_denied_is_named() {
+    for kind in [AclType::PublishClientSend, AclType::SubscribePattern] {
+        for still_denied in ["up", "other"] {
+            let mut fleet = Fleet::new(false);
+            for denied in [&["up", "other"][..], &[still_denied]] {
+                let rules = Vec::from_iter(denied.iter().map(|it| (kind, *it, false)));
+                fleet.rig.commit_policy(policy(&["ann"], &rules));
+                for topic in ["up", "other"] {
+                    match kind {
+                        AclType::PublishClientSend => fleet.up(topic, "1"),
+                        _ => fleet.rig.send(fleet.device, &subscribe(2, topic, AtMostOnce)),
+                    }
+                }
+                assert!(fleet.refusal().is_some(), "{kind:?}, {denied:?}");
+            }
+            assert_eq!(fleet.rig.device("pump").refusal.unwrap().topic.unwrap(), still_denied);
+        }
     }
+}
+
+#[test]
+fn erasing_a_user_emits_no_problem_that_names_it() {
+    let mut fleet = Fleet::new(false);
+    declare_all(&mut fleet.rig, 1, &["$events/client_problem"]);
+    let person = PersonRequest { username: "ann".into(), ..PersonRequest::default() };
+    assert_eq!(fleet.rig.engine.erase_user(fleet.rig.now, &person, 0), None);
+    fleet.rig.wait(SETTLED);
+    assert_eq!(fleet.rig.engine.counters().clients_connected, 1);
+    assert_eq!(lines(&fleet.rig, &["clientid"]), [""; 0]);
 }
