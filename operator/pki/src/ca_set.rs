@@ -267,6 +267,9 @@ pub(crate) fn read_authority(data: &SecretData) -> Result<Authority, PkiError> {
     secret_layout::read_authority(data, Keys::Needed)
 }
 
+/// Generates a P-256 key. rcgen defaults to P-384, which makes a TLS handshake several times as
+/// expensive, and which some devices don't support.
 pub(crate) fn generate_key(what: &str) -> Result<KeyPair, PkiError> {
-    KeyPair::generate().map_err(|source| PkiError::Issue { what: what.to_owned(), source })
+    KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)
+        .map_err(|source| PkiError::Issue { what: what.to_owned(), source })
 }

@@ -22,6 +22,7 @@ use rcgen::{
 use serde::{Deserialize, Serialize};
 
 use crate::ca_loss::CasInUse;
+use crate::ca_set::generate_key;
 use crate::certificate::{self, CertificateFacts, KeyPairPem};
 use crate::error::PkiError;
 use crate::hierarchy::{ca_id, split_certificates};
@@ -292,11 +293,8 @@ impl EnrolmentCa {
 fn generate_ca(cluster_name: &str, now: Timestamp) -> Result<KeyPairPem, PkiError> {
     // Revocations are keyed by issuer name, so each new CA needs a unique name.
     let mark = HEXLOWER.encode(&certificate::random_serial_number()?.to_bytes()[..4]);
-    self_sign(
-        &format!("{cluster_name} enrolment CA {mark}"),
-        &KeyPair::generate().map_err(issue_error)?,
-        now,
-    )
+    let key = generate_key("enrolment CA key")?;
+    self_sign(&format!("{cluster_name} enrolment CA {mark}"), &key, now)
 }
 
 fn self_sign(name: &str, key: &KeyPair, now: Timestamp) -> Result<KeyPairPem, PkiError> {

@@ -35,6 +35,20 @@ fn reason_at(leaf: &Leaf, authority: &Authority, wanted: &LeafRequest, at: Times
 }
 
 #[test]
+fn a_leaf_and_its_cas_have_p256_keys() {
+    let authority = authority();
+    let secrets = [issued(&authority, &request()).secret_data(), authority.secret_data()];
+    for secret in secrets {
+        let keys = Vec::from_iter(secret.iter().filter(|(_, pem)| pem.ends_with(b"KEY-----\n")));
+        assert!(!keys.is_empty());
+        for (name, pem) in keys {
+            let key = rcgen::KeyPair::from_pem(str::from_utf8(pem).unwrap()).unwrap();
+            assert_eq!(key.algorithm(), &rcgen::PKCS_ECDSA_P256_SHA256, "{name}");
+        }
+    }
+}
+
+#[test]
 fn a_stored_leaf_that_is_still_suitable_is_kept() {
     let authority = authority();
     let leaf = issued(&authority, &request());
