@@ -94,10 +94,8 @@ async fn run_tls_handshake(
     who: &PendingClient<'_>,
     peer: Option<SocketAddr>,
 ) -> std::io::Result<(Greeted, Option<SocketAddr>)> {
-    let asks = listener.client_certificates;
-    let config = worker.shared.tls.listener(id.0, asks);
-    let config = config.ok_or_else(|| std::io::Error::other("no trust anchors for clients"))?;
-    let accept = TlsStream::accept(stream, config, listener);
+    let accept =
+        TlsStream::accept(stream, |hello| worker.shared.tls.for_client(id.0, listener, hello));
     let secured = worker.handshakes.drive(who, accept, || worker.flush.set()).await?;
     let chain = secured.tls.state().peer_certificates().unwrap_or_default();
     let issuers = worker.shared.tls.issuers(id.0, chain)?;

@@ -1,8 +1,10 @@
 //! Builds rustls server configurations. Pure.
 
+use std::collections::HashMap;
 use std::sync::Arc;
 
 use broker_certificates::provider;
+use rustls::crypto::CryptoProvider;
 use rustls::server::danger::ClientCertVerifier;
 use rustls::server::{NoServerSessionStorage, ResolvesServerCert};
 use rustls::{ConfigBuilder, ServerConfig, SupportedProtocolVersion, WantsVerifier};
@@ -27,6 +29,8 @@ pub(super) struct ServerParts<'a> {
 #[derive(Debug)]
 pub(super) struct ServerTemplate {
     builder: ConfigBuilder<ServerConfig, WantsVerifier>,
+    /// For each supported curve, a builder that allows no other key exchange.
+    by_curve: HashMap<u16, ConfigBuilder<ServerConfig, WantsVerifier>>,
     resolver: Arc<dyn ResolvesServerCert>,
     ticketer: Ticketer,
     alpn: Vec<Vec<u8>>,
@@ -36,11 +40,20 @@ impl ServerTemplate {
     /// The error is rustls' own text.
     pub(super) fn new(parts: ServerParts<'_>) -> Result<Arc<Self>, String> {
         let ServerParts { certs, verifier, audience, alpn, versions } = parts;
-        let builder =
-            ServerConfig::builder_with_details(provider(), certs.tls_context.clock.clone());
+        let builder = |provider| {
+            let clock = certs.tls_context.clock.clone();
+            let builder = ServerConfig::builder_with_details(provider, clock);
+            builder.with_protocol_versions(versions).map_err(|it| it.to_string())
+        };
+        let mut by_curve = HashMap::new();
+        for &curve in &provider().kx_groups {
+            let only = CryptoProvider { kx_groups: vec![curve], ..(*provider()).clone() };
+            by_curve.insert(curve.name().into(), builder(Arc::new(only))?);
+        }
         let (keys, handshake) = (Arc::clone(&certs.tickets), Arc::default());
         Ok(Arc::new(Self {
-            builder: builder.with_protocol_versions(versions).map_err(|it| it.to_string())?,
+            builder: builder(provider())?,
+            by_curve,
             resolver: certs.resolver(audience != Audience::Admin),
             ticketer: Ticketer { keys, audience, verifier, handshake },
             alpn: alpn.iter().map(|name| name.to_vec()).collect(),
@@ -48,8 +61,13 @@ impl ServerTemplate {
     }
 
     /// The configuration of one connection. Its ticket records that connection's client chain.
-    pub(super) fn for_connection(&self) -> Arc<ServerConfig> {
-        let (builder, handshake) = (self.builder.clone(), Arc::<Handshake>::default());
+    ///
+    /// The key exchange uses the first supported of the client's `curves`, if they are known. rustls
+    /// would choose P-384, which costs both sides far more CPU time, and often a round trip.
+    pub(super) fn for_connection(&self, curves: &[u16]) -> Arc<ServerConfig> {
+        let preferred = curves.iter().find_map(|curve| self.by_curve.get(curve));
+        let builder = preferred.unwrap_or(&self.builder).clone();
+        let handshake = Arc::<Handshake>::default();
         let builder = match self.ticketer.verifier.clone() {
             None => builder.with_no_client_auth(),
             Some(inner) => {

@@ -58,7 +58,11 @@ impl ListenerTls {
     /// anchor for requested client certificates. Configuration validation prevents both.
     #[must_use]
     pub fn for_listener(&self, asks: ClientCertificates) -> Option<Arc<ServerConfig>> {
-        let template = match asks {
+        self.template(asks).map(|template| template.for_connection(&[]))
+    }
+
+    pub(super) fn template(&self, asks: ClientCertificates) -> Option<&Arc<ServerTemplate>> {
+        match asks {
             ClientCertificates::None => self.no_auth.as_ref(),
             ClientCertificates::Optional => {
                 self.client_auth.as_ref().map(|asking| &asking.optional)
@@ -66,8 +70,7 @@ impl ListenerTls {
             ClientCertificates::Required => {
                 self.client_auth.as_ref().map(|asking| &asking.required)
             }
-        };
-        template.map(|template| template.for_connection())
+        }
     }
 }
 

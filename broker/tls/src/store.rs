@@ -4,12 +4,13 @@ use std::sync::{Arc, Mutex, MutexGuard};
 
 use arc_swap::{ArcSwap, ArcSwapOption};
 use broker_admin_api::{CertificateStatus, ReloadError, RevocationCheck};
-use broker_config::{ClientCertificates, PeerTlsPaths};
+use broker_config::{ClientCertificates, Listener, PeerTlsPaths};
 use broker_core::cluster_state::SharedSecret;
 use rustls::ServerConfig;
 use rustls::pki_types::CertificateDer;
 
 use super::chain_reload_check::ChainValidity;
+use super::client_hello::ClientHello;
 use super::clock::{SystemClock, TlsClock};
 use super::config::ServerTemplate;
 use super::context::TlsContext;
@@ -186,6 +187,19 @@ impl TlsStore {
         self.listener_tls(number).for_listener(asks)
     }
 
+    /// As [`Self::listener`], adapted to the client that sent `hello`.
+    #[must_use]
+    pub fn for_client(
+        &self,
+        number: u8,
+        listener: &Listener,
+        hello: &ClientHello,
+    ) -> Option<Arc<ServerConfig>> {
+        let tls = self.listener_tls(number);
+        let config = tls.template(listener.client_certificates)?.for_connection(&hello.curves);
+        Some(hello.adapt_config(config, listener))
+    }
+
     fn listener_tls(&self, listener: u8) -> Arc<ListenerTls> {
         let own = self.per_listener.iter().find(|own| own.listener == listener);
         own.map_or_else(|| self.listeners(), PerListenerTls::in_use)
@@ -236,7 +250,7 @@ impl TlsStore {
     /// optional, so that probes and scrapers can connect. `None` for a stand-alone broker.
     #[must_use]
     pub fn admin_config(&self) -> Option<Arc<ServerConfig>> {
-        self.admin.load_full().map(|template| template.for_connection())
+        self.admin.load_full().map(|template| template.for_connection(&[]))
     }
 
     /// The peer configurations, read for each new link. `None` for a stand-alone broker.

@@ -54,7 +54,7 @@ fn authority(name: &str, dates: Dates) -> CertificateParams {
 }
 
 fn new_key() -> KeyPair {
-    KeyPair::generate().expect("a key")
+    KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).expect("a key")
 }
 
 /// A certificate and its key, as PEM.
@@ -176,11 +176,15 @@ pub fn roots(pem: &[u8]) -> Result<RootCertStore> {
     Ok(roots)
 }
 
-/// The crypto provider of test clients and servers, without the broker's additions.
+/// The crypto provider of test clients and servers, without the broker's additions. It prefers
+/// X25519, as most TLS libraries of devices do.
 #[must_use]
 #[expect(deprecated, reason = "the broker uses ring too")]
 pub fn provider() -> Arc<rustls::crypto::CryptoProvider> {
-    Arc::new(rustls::crypto::ring::default_provider())
+    use rustls::crypto::ring::kx_group::{SECP256R1, SECP384R1, X25519};
+    let mut provider = rustls::crypto::ring::default_provider();
+    provider.kx_groups = vec![X25519, SECP256R1, SECP384R1];
+    Arc::new(provider)
 }
 
 /// A client that trusts `ca` and optionally presents a chain and key, all in PEM.

@@ -6,7 +6,6 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
-use broker_config::Listener;
 use broker_tls::{ClientHello, one_message_per_record};
 use rustls::ServerConfig;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
@@ -29,11 +28,11 @@ impl TlsStream {
     /// rustls's error or its cause. `UnexpectedEof` means that the client has left.
     pub(in crate::worker) async fn accept(
         mut stream: Stream,
-        config: Arc<ServerConfig>,
-        listener: &Listener,
+        config_for: impl FnOnce(&ClientHello) -> Option<Arc<ServerConfig>>,
     ) -> io::Result<Self> {
         let (hello, mut raw) = read_hello(&mut stream).await?;
-        let config = hello.adapt_config(config, listener);
+        let config =
+            config_for(&hello).ok_or_else(|| io::Error::other("no trust anchors for clients"))?;
         let has_small_records = config.max_fragment_size.is_some();
         let mut this = Self { stream, tls: Tls::new(config)? };
         this.receive(&mut raw).map_err(|error| hello.explain_error(error))?;

@@ -114,6 +114,23 @@ fn a_listener_can_switch_session_tickets_off() {
 }
 
 #[test]
+fn the_key_exchange_uses_the_first_supported_curve_of_the_client() {
+    let Some(site) = Site::new("") else { return };
+    for version in ["-tls1_2", "-tls1_3"] {
+        for (curves, chosen) in [
+            ("X25519:P-256:P-384", "X25519"),
+            ("P-256:P-384:X25519", "prime256v1"),
+            ("P-384:X25519:P-256", "secp384r1"),
+            ("P-521:P-256:P-384", "prime256v1"),
+        ] {
+            let trace = site.openssl(&format!("{version} -groups {curves}"));
+            let key = trace.lines().find(|line| line.contains("Temp Key"));
+            assert!(key.is_some_and(|key| key.contains(chosen)), "{version} {curves}: {key:?}");
+        }
+    }
+}
+
+#[test]
 fn a_listener_takes_the_user_name_from_a_subject_alternative_name() {
     let Some(site) = Site::new("certificate_identity.field = 'email'") else { return };
     let [ca, chain, key] = ["ca.crt", "pump.crt", "pump.key"].map(|name| site.files.read(name));

@@ -43,6 +43,8 @@ const WOLFSSL_ORDER: [usize; 4] =
 pub struct ClientHello {
     offers_tls12: bool,
     suites: Vec<u16>,
+    /// The key exchange groups, in order of preference.
+    pub(super) curves: Vec<u16>,
     record_bytes_max: Option<usize>,
     is_wolfssl: bool,
 }
@@ -74,8 +76,9 @@ impl ClientHello {
         let offers_tls12 = body.number(2)? >= 0x0303;
         let _random = body.take(32)?;
         let session_id = body.prefixed(1)?;
-        let suites =
-            body.prefixed(2)?.as_chunks().0.iter().copied().map(u16::from_be_bytes).collect();
+        let codes =
+            |list: &[u8]| list.as_chunks().0.iter().copied().map(u16::from_be_bytes).collect();
+        let (suites, mut curves) = (codes(body.prefixed(2)?), Vec::new());
         let _compression = body.prefixed(1)?;
         let mut extensions = WireReader(body.prefixed(2).unwrap_or_default());
         let (mut fragment, mut record, mut offers_psk_ke) = (None, None, false);
@@ -87,13 +90,14 @@ impl ClientHello {
                 // In TLS 1.3 the limit includes one byte for the content type.
                 (RECORD_SIZE_LIMIT, limit) => record = WireReader(limit).number(2)?.checked_sub(1),
                 (PSK_KEY_EXCHANGE_MODES, [_, modes @ ..]) => offers_psk_ke = modes.contains(&0),
+                (SUPPORTED_GROUPS, [_, _, list @ ..]) => curves = codes(list),
                 _ => {}
             }
         }
         // Clients that shuffle their extensions send a session ID, and don't offer psk_ke.
         let is_wolfssl = order.is_empty() && (session_id.is_empty() || offers_psk_ke);
         let record_bytes_max = record.into_iter().chain(fragment).min();
-        Some(Self { offers_tls12, suites, record_bytes_max, is_wolfssl })
+        Some(Self { offers_tls12, suites, curves, record_bytes_max, is_wolfssl })
     }
 
     /// The configuration for this client on `listener`. It is copied only if it changes.
