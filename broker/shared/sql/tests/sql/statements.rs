@@ -208,6 +208,7 @@ fn jq_programs_transform_the_payload() {
         now | floor | todate, strftime("%Y") => ["2023-11-14T22:13:20Z","2023"]
         def f($n): if $n < 2 then 1 else $n * f($n - 1) end; f(5), try error("x") catch . => [120,"x"]
         [range(5000) | {v: .}] | map(select(.v % 2 == 0) | [.v]) | add | length => [2500]
+        2 * 3 % 4, 125000 / 1000 % 60, ({} | .a = .b // 0, .a = (.b // 0)) => [2,5,{"a":null},{"a":0}]
     "#;
     table(cases, |program| value(&format!("jq('{program}', payload)"), PAYLOAD));
 }
