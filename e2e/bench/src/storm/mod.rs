@@ -5,7 +5,7 @@ mod round;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use clap::value_parser;
 use operator_pki::LeafRequest;
 use test_servers::Pki;
@@ -20,7 +20,7 @@ use round::{COLUMNS, Round};
 ///
 /// Each fleet connects twice: with full handshakes, and then with session tickets. Both brokers
 /// start on loopback from the same mosquitto.conf, with the same certificate. Meanwhile, an already
-/// connected client sends messages to itself.
+/// connected client sends messages to itself. Fails unless all devices connect to Dunlin in time.
 #[derive(Clone, Debug, clap::Args)]
 #[command(after_help = "Examples:
   mqtt-bench storm
@@ -71,6 +71,13 @@ pub fn main(args: &StormArgs) -> Result<()> {
                 let round = Round { number: rounds, devices: &devices, pid: broker.id(), within };
                 let report = round.run(&with(tls.clone())).with_context(|| name.to_string())?;
                 println!("| {fleet}, {handshake} | {name} | {report} |");
+                ensure!(
+                    *name != "Dunlin" || report.connected == devices.len(),
+                    "only {} of {} devices connected to Dunlin within {within:?}: on a slower \
+                     machine, raise --seconds",
+                    report.connected,
+                    devices.len()
+                );
             }
         }
     }

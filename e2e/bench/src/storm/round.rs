@@ -44,7 +44,7 @@ pub(super) struct Round<'a> {
 
 /// A storm's results. CPU times include CONNECT and the other client's messages.
 pub(super) struct Report {
-    connected: usize,
+    pub(super) connected: usize,
     resumed: usize,
     failures: u64,
     took: Duration,
