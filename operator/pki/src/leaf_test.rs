@@ -5,8 +5,8 @@ use std::time::Duration;
 use jiff::{SignedDuration, Timestamp};
 
 use crate::{
-    Authority, AuthorityRequest, Ensured, IssueReason, Leaf, LeafRequest, PkiError,
-    ensure_authority, ensure_leaf,
+    Authority, AuthorityRequest, EnrolmentCaSpec, Ensured, IssueReason, Leaf, LeafRequest,
+    PkiError, ensure_authority, ensure_leaf, reconcile_enrolment_ca,
 };
 
 const LIFETIME: Duration = Duration::from_secs(90 * 86_400);
@@ -35,10 +35,11 @@ fn reason_at(leaf: &Leaf, authority: &Authority, wanted: &LeafRequest, at: Times
 }
 
 #[test]
-fn a_leaf_and_its_cas_have_p256_keys() {
+fn a_leaf_and_all_cas_have_p256_keys() {
     let authority = authority();
-    let secrets = [issued(&authority, &request()).secret_data(), authority.secret_data()];
-    for secret in secrets {
+    let leaf = issued(&authority, &request());
+    let enrolment = reconcile_enrolment_ca(None, &EnrolmentCaSpec::default(), now()).unwrap();
+    for secret in [leaf.secret_data(), authority.secret_data(), enrolment.authority.secret_data()] {
         let keys = Vec::from_iter(secret.iter().filter(|(_, pem)| pem.ends_with(b"KEY-----\n")));
         assert!(!keys.is_empty());
         for (name, pem) in keys {
