@@ -20,7 +20,7 @@ mkdir -p "$bundle"/{bin,sbom} "$output"
 install -m 755 "$binaries/kubectl-mqtt" "$bundle/bin/"
 images=()
 for package in broker operator; do
-	images/sbom.sh $package "$version" "$machine-unknown-linux-gnu" cc >"$bundle/sbom/mqtt-$package.cdx.json"
+	images/sbom.sh $package "$version" "$machine-unknown-linux-gnu" "$binaries/mqtt-$package" >"$bundle/sbom/mqtt-$package.cdx.json"
 	# A node that lacks an image of this name cannot pull another one from a public registry.
 	images+=("localhost/dunlin/mqtt-$package:$version")
 	images/build.sh "$binaries/mqtt-$package" "${images[-1]}"

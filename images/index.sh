@@ -28,7 +28,7 @@ for pair in amd64:x86_64 arm64:aarch64; do
 	for package in broker operator; do
 		name=mqtt-$package
 		images/rootfs.sh "$folder/$name" "$work/root" "$cross"
-		images/sbom.sh $package "$version" "$triple" "${cross:-cc}" >"dist/images/$name-$arch.cdx.json"
+		images/sbom.sh $package "$version" "$triple" "$folder/$name" "$cross" >"dist/images/$name-$arch.cdx.json"
 		install -D -m 644 "dist/images/$name-$arch.cdx.json" "$work/root/usr/share/sbom/$name.cdx.json"
 		store build --quiet --isolation chroot --platform "linux/$arch" --manifest "$name" --file "images/$name.Dockerfile" \
 			--build-arg "DUNLIN_VERSION=$version" "$work/root" >"$work/log" 2>&1 || { cat "$work/log" >&2; exit 1; }

@@ -1,8 +1,8 @@
 #!/usr/bin/env bash
 # Prints a CycloneDX SBOM: the crates and npm packages in a binary, and the system libraries shipped with it.
-#   images/sbom.sh PACKAGE VERSION RUST_TARGET C_COMPILER
+#   images/sbom.sh PACKAGE VERSION RUST_TARGET BINARY [CROSS_COMPILER]
 set -euo pipefail
-package=$1 version=$2 target=$3 compiler=$4
+package=$1 version=$2 target=$3 binary=$4 cross=${5:-}
 
 crates() {
 	"${CARGO:-cargo}" tree --quiet --locked --package "$package" --target "$target" --edges normal,no-proc-macro --prefix none --format '{p}|{l}' |
@@ -13,14 +13,21 @@ page() {
 	[ "$package" != broker ] || jq --raw-output '.packages | to_entries[] | select(.key != "" and (.value | .dev or .optional or .devOptional | not))
 		| "npm \(.key | sub(".*node_modules/"; "")) \(.value.version) \(.value.license // "")"' "$(dirname "$0")/../broker/console/package-lock.json"
 }
+# The file that rootfs.sh copies into the image.
+path_of() {
+	if [ -n "$cross" ]; then "$cross" -print-file-name="$1"; else ldd "$binary" | awk -v name="$1" '$1 == name { print $3 }'; fi
+}
+# A library that no Debian package owns, such as that of a separately installed GCC, is identified by its checksum.
 libraries() {
-	local library owner
-	command -v dpkg-query >/dev/null || return 0
-	for library in libc.so.6 libgcc_s.so.1; do
-		library=$(readlink -f "$("$compiler" -print-file-name=$library)")
+	local name library owner
+	for name in libc.so.6 libgcc_s.so.1; do
+		library=$(readlink -f "$(path_of $name)")
 		# Debian lists some files under /lib, which is a link to /usr/lib.
-		owner=$(dpkg-query --search "$library" 2>/dev/null || dpkg-query --search "${library#/usr}")
-		dpkg-query --show --showformat "deb/$(. /etc/os-release && echo "$ID") "'${Package} ${Version}\n' "${owner%%: *}"
+		if owner=$({ dpkg-query --search "$library" || dpkg-query --search "${library#/usr}"; } 2>/dev/null); then
+			dpkg-query --show --showformat "deb/$(. /etc/os-release && echo "$ID") "'${Package} ${Version}\n' "${owner%%: *}"
+		else
+			echo "generic $name sha256:$(sha256sum <"$library" | cut -d ' ' -f 1)"
+		fi
 	done
 }
 
