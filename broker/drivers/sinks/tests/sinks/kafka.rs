@@ -137,11 +137,14 @@ async fn a_batch_without_an_answer_is_stored_once(kafka: &Kafka) {
         let items =
             requests.iter().zip(0..).map(|(request, id)| Item { id, row: 0, action: "a", request });
         let items: Vec<_> = items.collect();
+        // A new topic may need a retry, which uses up the producer id. The second record leaves an
+        // idle one, so that the batch needs no answer before it is sent.
         deliver(&sink, keyless(9)).await;
+        deliver(&sink, keyless(16)).await;
         kafka.link.stall_answers();
         let stored = async {
             let deadline = Instant::now() + Duration::from_secs(120);
-            while kafka.read(topic, "%s").len() < 7 {
+            while kafka.read(topic, "%s").len() < 8 {
                 assert!(Instant::now() < deadline, "the batch does not arrive");
                 tokio::task::yield_now().await;
             }
@@ -170,7 +173,7 @@ async fn a_batch_without_an_answer_is_stored_once(kafka: &Kafka) {
         let mut values: Vec<u64> =
             kafka.read(topic, "%s").iter().map(|v| v.parse().unwrap()).collect();
         values.sort_unstable();
-        assert_eq!(values, Vec::from_iter(0..16), "{topic}");
+        assert_eq!(values, Vec::from_iter(0..17), "{topic}");
     }
 }
 
