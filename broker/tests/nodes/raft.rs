@@ -205,6 +205,32 @@ async fn leadership_is_never_transferred_to_a_voter_that_is_repairing_its_data()
 }
 
 #[tokio::test]
+async fn no_proposal_fails_while_leadership_is_transferred() {
+    let cluster = Cluster::with_timing(3, steady());
+    let [a, b, c] = three(&cluster).await;
+    let keep_proposing = async |node: &Node| {
+        loop {
+            if let Err(error) = node.raft.propose(&Command::DeleteRetained("t".into())).await {
+                return error;
+            }
+        }
+    };
+    let transfers = async {
+        for (from, to) in [(&a, &b), (&b, &c), (&c, &a)].repeat(12) {
+            from.wait_linked(&[to]).await;
+            assert_eq!(from.raft.transfer_leader(Some(to.id)).await, Ok(to.id));
+            to.wait_for("leader", leads).await;
+            propose(from, Command::DeleteRetained("t".into())).await;
+        }
+    };
+    let proposers = [&a, &b, &c].map(|node| Box::pin(keep_proposing(node)));
+    tokio::select! {
+        (error, ..) = futures::future::select_all(proposers) => panic!("{error}"),
+        () = transfers => {}
+    }
+}
+
+#[tokio::test]
 async fn leadership_is_transferred_on_request_and_on_shutdown() {
     let cluster = Cluster::with_timing(3, steady());
     let [a, b, c] = three(&cluster).await;

@@ -5,6 +5,7 @@
 //! all entries of a round in one term, and replicates them together. `batching` sets the delay
 //! between rounds.
 
+use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
@@ -75,8 +76,10 @@ pub(super) struct Proposer<E: Environment> {
     limits: RetainedLimits,
     entry_bytes: usize,
     receiver: mpsc::Receiver<PendingProposal<E>>,
-    /// Already dequeued for the next round.
-    next: Option<PendingProposal<E>>,
+    /// Already dequeued for the next rounds.
+    backlog: VecDeque<PendingProposal<E>>,
+    /// The last term in which this node forwarded a round.
+    forwarded_in: Option<u64>,
     queued_bytes: Arc<AtomicUsize>,
     progress: Arc<Progress>,
     /// Proposals with deadlines up to this one predate the most recent timeout.
@@ -90,6 +93,7 @@ struct Round<E: Environment> {
     proposals: Vec<PendingProposal<E>>,
     bytes: usize,
     bytes_max: usize,
+    is_full: bool,
     gathered: Gathered,
 }
 
@@ -110,7 +114,7 @@ impl<E: Environment> Proposer<E> {
         config: &RaftConfig,
     ) -> (Self, ProposalQueue<E>) {
         let (queue, receiver, queued_bytes) = ProposalQueue::new(config.command_bytes_max);
-        let (next, failed_until, delay) = (None, None, None);
+        let (forwarded_in, failed_until, delay) = (None, None, None);
         let proposer = Self {
             raft,
             links,
@@ -120,7 +124,8 @@ impl<E: Environment> Proposer<E> {
             limits: config.retained_limits,
             entry_bytes: config.timing.entry_bytes,
             receiver,
-            next,
+            backlog: VecDeque::new(),
+            forwarded_in,
             queued_bytes,
             progress: Arc::clone(&queue.progress),
             failed_until,
@@ -156,11 +161,8 @@ impl<E: Environment> Proposer<E> {
     async fn collect_round(&mut self, state: &ReplicatedState) -> Option<Round<E>> {
         let bytes_max =
             if state.allowance().is_in_reserve() { ROUND_BYTES_IN_RESERVE } else { ROUND_BYTES };
-        let mut round =
-            Round { proposals: Vec::new(), bytes: 0, bytes_max, gathered: Gathered::default() };
-        if let Some(proposal) = self.next.take() {
-            self.add(&mut round, proposal);
-        }
+        let (proposals, gathered) = Default::default();
+        let mut round = Round { proposals, bytes: 0, bytes_max, is_full: false, gathered };
         let last = self.delay.take();
         let until =
             |round: &Round<E>| last.map(|(ended, delay)| ended + delay.for_round(round.gathered));
@@ -181,8 +183,9 @@ impl<E: Environment> Proposer<E> {
         round: &mut Round<E>,
         until: impl Fn(&Round<E>) -> Option<InstantOf<E>>,
     ) {
-        while self.next.is_none() {
-            let proposal = match self.receiver.try_recv() {
+        while !round.is_full {
+            let queued = self.backlog.pop_front().map_or_else(|| self.receiver.try_recv(), Ok);
+            let proposal = match queued {
                 Ok(proposal) => Some(proposal),
                 Err(_) if round.bytes >= ROUND_BYTES_TARGET => None,
                 Err(_) => match until(round).filter(|at| *at > InstantOf::<E>::now()) {
@@ -203,7 +206,8 @@ impl<E: Environment> Proposer<E> {
         if round.bytes > 0
             && (bytes > round.bytes_max || round.proposals.len() == ROUND_PROPOSALS_MAX)
         {
-            self.next = Some(proposal);
+            round.is_full = true;
+            self.backlog.push_front(proposal);
             return;
         }
         round.bytes = bytes;
@@ -243,6 +247,9 @@ impl<E: Environment> Proposer<E> {
                 match leader.map(NodeId) {
                     Some(leader) if self.links.is_live(leader) && self.can_apply() => {
                         let traffic = replica.has_feature(Feature::FleetRounds).then_some(traffic);
+                        if self.forwarded_in.replace(term) != Some(term) {
+                            self.reject_queued_forwarded();
+                        }
                         self.forward(leader, &mut batch, traffic).await
                     }
                     _ => None,
@@ -266,6 +273,21 @@ impl<E: Environment> Proposer<E> {
                     return reply_with_outcomes(batch, &log_indexes, outcomes);
                 }
                 None => E::Runtime::sleep(RETRY_PAUSE).await,
+            }
+        }
+    }
+
+    /// Rejects the proposals that peers queued here while this node was leader. The new leader may
+    /// be waiting for that response, and cannot commit this node's round until it has it.
+    fn reject_queued_forwarded(&mut self) {
+        let mut queued = Vec::from(std::mem::take(&mut self.backlog));
+        queued.extend(std::iter::from_fn(|| self.receiver.try_recv().ok()));
+        for proposal in queued {
+            if matches!(proposal.origin, Origin::Forwarded { .. }) {
+                self.queued_bytes.fetch_sub(proposal.items.len(), Ordering::Relaxed);
+                fail_proposal(proposal);
+            } else {
+                self.backlog.push_back(proposal);
             }
         }
     }
