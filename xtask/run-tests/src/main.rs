@@ -41,8 +41,8 @@ fn main() -> Result<ExitCode> {
 /// Runs the test binaries in order, and prints a line as each exits. Four run concurrently, of
 /// which at most three are I/O-bound.
 ///
-/// Tests against the API server run last. Each needs several seconds of CPU on a single thread, and
-/// would miss its deadline beside the dozens of broker processes of the other tests.
+/// Some tests, such as those against the API server, run last. Each needs much CPU time on a single
+/// thread, and would miss its deadline beside the dozens of broker processes of the other tests.
 fn run(mut programs: Vec<Program>, dir: &Path) -> Result<Summary> {
     let cores = std::thread::available_parallelism().map_or(1, NonZero::get);
     let total: usize = programs.iter().map(|program| program.tests.len()).sum();
@@ -51,12 +51,11 @@ fn run(mut programs: Vec<Program>, dir: &Path) -> Result<Summary> {
     let (mut summary, mut ended, mut told) = (Summary::default(), 0, Instant::now());
     loop {
         let mut unfinished = programs.iter().chain(running.iter().map(|one| &one.program));
-        let is_last_round = unfinished.all(|program| program.uses_api_server);
+        let is_last_round = unfinished.all(|program| program.runs_last);
         for waits in [true, false] {
             let waiting = running.iter().filter(|one| one.program.waits).count();
             let room = (4 - running.len()).min(if waits { 3 - waiting } else { 4 });
-            let is_next =
-                |it: &mut Program| it.waits == waits && it.uses_api_server == is_last_round;
+            let is_next = |it: &mut Program| it.waits == waits && it.runs_last == is_last_round;
             for program in programs.extract_if(.., is_next).take(room) {
                 running.push(program.start(dir, cores)?);
             }

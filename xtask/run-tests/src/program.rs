@@ -9,8 +9,8 @@ use std::time::Instant;
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 
-/// The names of all tests that use the Kubernetes API server contain this word.
-const API_SERVER: &str = "api_server";
+/// Tests with one of these in their name run last. All that use the API server have the first.
+const LAST: [&str; 2] = ["api_server", "the_largest_packet_is_committed"];
 
 /// A test binary, and a selection of its tests.
 #[derive(Clone)]
@@ -19,8 +19,8 @@ pub(crate) struct Program {
     pub(crate) name: String,
     /// The names of the selected tests.
     pub(crate) tests: Vec<String>,
-    /// Whether they use the Kubernetes API server.
-    pub(crate) uses_api_server: bool,
+    /// Whether they run after all other tests.
+    pub(crate) runs_last: bool,
     /// Whether its tests wait for processes and servers, as opposed to being CPU-bound.
     pub(crate) waits: bool,
     executable: PathBuf,
@@ -36,10 +36,11 @@ impl Program {
         for line in messages.lines() {
             let message: Value = serde_json::from_str(line).context("invalid cargo message")?;
             let Some(program) = Self::of(&message, &root) else { continue };
-            let uses_api_server = |name: &String| program.waits && name.contains(API_SERVER);
-            let (tests, others) = program.list(words)?.into_iter().partition(uses_api_server);
-            let name = format!("{} ({API_SERVER})", program.name);
-            programs.push(Self { name, tests, uses_api_server: true, ..program.clone() });
+            let runs_last =
+                |name: &String| program.waits && LAST.iter().any(|it| name.contains(it));
+            let (tests, others) = program.list(words)?.into_iter().partition(runs_last);
+            let name = format!("{} (last)", program.name);
+            programs.push(Self { name, tests, runs_last: true, ..program.clone() });
             programs.push(Self { tests: others, ..program });
         }
         programs.retain(|program| !program.tests.is_empty());
@@ -59,7 +60,7 @@ impl Program {
             waits: has_servers && message["target"]["kind"][0] == "test",
             name: source.strip_prefix(root).unwrap_or(source).display().to_string(),
             tests: Vec::new(),
-            uses_api_server: false,
+            runs_last: false,
             executable: message["executable"].as_str()?.into(),
             package: manifest.parent()?.to_owned(),
         })
