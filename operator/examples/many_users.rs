@@ -21,7 +21,7 @@ use operator::test_support::{
     FakeBrokers, Running, create_namespace, give_finalizers, install_crds, read_kubeconfig,
     settings,
 };
-use operator_api::latest::{MqttAcl, MqttCluster, MqttUser};
+use operator_api::{MqttAcl, MqttCluster, MqttUser};
 use serde_json::json;
 
 const CREATES_AT_ONCE: usize = 16;

@@ -7,8 +7,7 @@ use std::time::Duration;
 
 use broker_policy::Digest;
 use jiff::Timestamp;
-use operator_api::latest::MqttUser;
-use operator_api::{IssuerRef, KeyAlgorithm};
+use operator_api::{IssuerRef, KeyAlgorithm, MqttUser};
 use operator_core::policy::{Problem, UserCredential};
 use operator_core::user::credentials::certificates_since;
 use operator_core::user::{SecretData, x509_secret};

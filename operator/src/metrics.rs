@@ -6,8 +6,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use jiff::Timestamp;
-use operator_api::MqttBackup;
-use operator_api::latest::MqttCluster;
+use operator_api::{MqttBackup, MqttCluster};
 use operator_core::backup::status::is_failing;
 use operator_core::certificate_expiry::Forecast;
 use parking_lot::Mutex;

@@ -4,9 +4,8 @@ use std::sync::Arc;
 
 use axum::Json;
 use broker_admin_api::AdminRole::Viewer;
-use broker_admin_api::latest::AccessRequest;
 use broker_admin_api::{
-    AccessDecision, EffectiveRequest, EffectiveRights, OutsideIdentity, Reason, path,
+    AccessDecision, AccessRequest, EffectiveRequest, EffectiveRights, OutsideIdentity, Reason, path,
 };
 use broker_core::router::Author;
 use broker_logins::{Identity, ProviderRequest, User};

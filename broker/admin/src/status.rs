@@ -4,10 +4,9 @@ use std::sync::atomic::Ordering;
 
 use axum::Json;
 use broker_admin_api::AdminRole::Viewer;
-use broker_admin_api::latest::BrokerStatus;
 use broker_admin_api::{
-    BrokerState, Connects, Member, NodeId, PeerLink, PolicyCounts, PolicyStatus, RaftStatus, Role,
-    path,
+    BrokerHealth, BrokerState, BrokerStatus, Connects, Member, NodeId, PeerLink, PolicyCounts,
+    PolicyStatus, RaftStatus, Role, path,
 };
 
 use broker_core::cluster_state::FEATURE_LEVEL_MAX;
@@ -32,7 +31,7 @@ pub(super) fn collect_status(context: &AdminContext) -> BrokerStatus {
     let readings = || context.workers.iter().map(|worker| worker.counters.read().engine);
     let ready_message = not_ready_reason(context);
     let level = *context.raft.feature_level().borrow();
-    let mut status = BrokerStatus::from(broker_admin_api::BrokerStatus {
+    BrokerStatus {
         name: context.links.name().to_owned(),
         node_id: NodeId(context.links.node_id().0),
         cluster_id: context.identity.cluster_id.clone(),
@@ -64,14 +63,18 @@ pub(super) fn collect_status(context: &AdminContext) -> BrokerStatus {
         usage: Some(super::resource_usage::read_usage(context)),
         failing_sources: context.logins.failing_providers(),
         integrations: context.kinds.statuses(),
-    });
-    status.near_limits = context.near_limits.read();
-    status.dormant_subscriptions =
-        context.dormant_subscriptions.load(Ordering::Relaxed).try_into().ok();
-    status.orphans = super::orphans::recent(context);
-    status.health = context.raft.health_report();
-    status.health.abstains = context.raft.is_abstaining();
-    status
+        health: BrokerHealth {
+            abstains: context.raft.is_abstaining(),
+            ..context.raft.health_report()
+        },
+        orphans: super::orphans::recent(context),
+        near_limits: context.near_limits.read(),
+        dormant_subscriptions: context
+            .dormant_subscriptions
+            .load(Ordering::Relaxed)
+            .try_into()
+            .ok(),
+    }
 }
 
 fn connect_counts(context: &AdminContext) -> Connects {

@@ -1,9 +1,8 @@
 //! The admin API over TLS: authorisation and error responses.
 
-use broker_admin_api::latest::BrokerStatus;
 use broker_admin_api::{
-    AddLearnerRequest, BootstrapRequest, BrokerState, ClusterView, DrainRequest, DrainStatus,
-    ErrorBody, NodeId, Reason, RemoveRequest, Role, ShardsView, TransferRequest, path,
+    AddLearnerRequest, BootstrapRequest, BrokerState, BrokerStatus, ClusterView, DrainRequest,
+    DrainStatus, ErrorBody, NodeId, Reason, RemoveRequest, Role, ShardsView, TransferRequest, path,
 };
 use broker_policy::Policy;
 

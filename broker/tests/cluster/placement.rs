@@ -1,9 +1,9 @@
 //! Three voters among three to seven brokers: learners replicate all state, and one replaces a
 //! voter under acknowledged traffic.
 
-use broker_admin_api::latest::BrokerStatus;
 use broker_admin_api::{
-    BrokerState, DemoteRequest, NodeId, PromoteRequest, Role as Part, TransferRequest, path,
+    BrokerState, BrokerStatus, DemoteRequest, NodeId, PromoteRequest, Role as Part,
+    TransferRequest, path,
 };
 
 use crate::support::broker::Broker;

@@ -1,7 +1,6 @@
 //! `when_full = "refuse"` across rules, sessions and brokers.
 
-use broker_admin_api::latest::BrokerStatus;
-use broker_admin_api::{NearLimit, path};
+use broker_admin_api::{BrokerStatus, NearLimit, path};
 use broker_config::SessionWhenFull;
 
 use super::fixture::Single;

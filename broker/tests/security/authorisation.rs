@@ -10,7 +10,7 @@ use broker_integration_spec::StreamRecord;
 use broker_policy::{Acl, AclType, Group, PasswordHash, Policy, Record, Role};
 use mqtt_client::ProtocolVersion::V5;
 use mqtt_client::{Message, Options, PacketId, QoS, Session, request};
-use operator_api::latest::{MqttAcl, MqttUser};
+use operator_api::{MqttAcl, MqttUser};
 use operator_core::policy::{PolicyInput, UserCredential, UserInput, compile};
 use serde_json::{Value, json};
 use test_kit::authorisation::{

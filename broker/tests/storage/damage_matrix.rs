@@ -5,8 +5,7 @@ use std::fs::{self, File, Permissions};
 use std::os::unix::fs::{FileExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
 
-use broker_admin_api::latest::BrokerStatus;
-use broker_admin_api::{RepairState, Role, path};
+use broker_admin_api::{BrokerStatus, RepairState, Role, path};
 use mqtt_client::Options;
 use serde_json::json;
 

@@ -3,9 +3,9 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use broker_admin_api::latest::BrokerStatus;
 use broker_admin_api::{
-    AddLearnerRequest, BootstrapRequest, BrokerState, ErrorBody, PromoteRequest, Reason, path,
+    AddLearnerRequest, BootstrapRequest, BrokerState, BrokerStatus, ErrorBody, PromoteRequest,
+    Reason, path,
 };
 use broker_config::{RawConfig, RawDiscovery, StaticPeer};
 use broker_policy::{Policy, PolicyChange};

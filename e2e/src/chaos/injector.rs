@@ -6,8 +6,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use broker_admin_api::latest::BrokerStatus;
-use broker_admin_api::{RepairState, path};
+use broker_admin_api::{BrokerStatus, RepairState, path};
 use mqtt_bench::brokers::{Brokers, ClusterSettings, Placement, loopback};
 use test_kit::FakeClock;
 

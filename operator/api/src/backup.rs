@@ -5,7 +5,7 @@ use kube::CustomResource;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::reference::{ClusterRef, SecretName};
+use crate::reference::{LocalClusterRef, SecretName};
 use crate::schema;
 
 /// Each new value of this annotation starts one backup.
@@ -65,7 +65,7 @@ pub const ENDPOINTS_ANNOTATION: &str = "mqtt.dunlin.io/backup-endpoints";
 #[serde(rename_all = "camelCase")]
 pub struct MqttBackupSpec {
     /// The cluster that is backed up.
-    pub cluster_ref: ClusterRef,
+    pub cluster_ref: LocalClusterRef,
     /// A cron expression, such as `0 3 * * *`. The first backup starts immediately. If unset, only
     /// one backup is taken.
     #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -11,10 +11,8 @@ pub mod cluster;
 mod crds;
 pub mod integration;
 pub mod kinds;
-pub mod latest;
 pub mod measure;
 mod reference;
-mod released;
 pub mod remote;
 mod schema;
 #[cfg(test)]
@@ -25,16 +23,17 @@ pub use acl::{MqttAcl, MqttAclSpec, MqttAclStatus};
 pub use backup::{MqttBackup, MqttBackupSpec, MqttBackupStatus};
 pub use cluster::{MqttCluster, MqttClusterSpec, MqttClusterStatus};
 pub use crds::{crd, crds};
+pub use integration::IntegrationStatus;
 pub use integration::bridge::{MqttBridge, MqttBridgeSpec};
 pub use integration::rule::{MqttRule, MqttRuleSpec};
 pub use integration::sink::{MqttSink, MqttSinkSpec};
-pub use integration::{Integration, IntegrationStatus};
 pub use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 pub use kinds::extension::{MqttExtension, MqttExtensionSpec, MqttExtensionStatus};
 pub use kinds::schema::{MqttSchema, MqttSchemaSpec, MqttSchemaStatus};
 pub use kinds::stream::{MqttStream, MqttStreamSpec, MqttStreamStatus};
 pub use reference::{
-    ClusterRef, ConfigMapKeyRef, IssuerRef, KeyAlgorithm, SecretKeyRef, SecretName,
+    AccessObject, ClusterRef, ConfigMapKeyRef, IssuerRef, KeyAlgorithm, LocalClusterRef,
+    SecretKeyRef, SecretName,
 };
 pub use user::{MqttUser, MqttUserSpec, MqttUserStatus};
 

@@ -11,8 +11,7 @@ use kube::config::{KubeConfigOptions, Kubeconfig};
 use kube::core::GroupVersionKind;
 use kube::{Api, Client, Config, CustomResourceExt, ResourceExt};
 use operator_api::admit::{Admission, Refusal};
-use operator_api::latest::{MqttAcl, MqttCluster, MqttUser};
-use operator_api::{MqttBackup, each_declared_latest};
+use operator_api::{MqttAcl, MqttBackup, MqttCluster, MqttUser, each_declared};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -29,7 +28,7 @@ struct Refused {
 
 fn admit(manifest: &Value, old: Option<&Value>) -> Result<Value, String> {
     let own = [typed::<MqttCluster>, typed::<MqttUser>, typed::<MqttAcl>, typed::<MqttBackup>];
-    let declared = each_declared_latest!(K => typed::<K>(manifest, old));
+    let declared = each_declared!(K => typed::<K>(manifest, old));
     let all = own.map(|typed| typed(manifest, old)).into_iter().chain(declared);
     all.flatten()
         .next()

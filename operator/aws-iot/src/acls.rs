@@ -5,8 +5,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use operator_api::acl::{AclRule, Effect, RuleAction, TopicMatch};
-use operator_api::latest::{ClusterRef, MqttAcl, MqttAclSpec, Subject};
+use operator_api::acl::{AclRule, Effect, RuleAction, Subject, TopicMatch};
+use operator_api::{ClusterRef, MqttAcl, MqttAclSpec};
 
 use crate::Problem;
 use crate::pattern::{EVERYTHING, Form};

@@ -14,7 +14,7 @@ mod permissions;
 
 use std::collections::BTreeMap;
 
-use operator_api::latest::MqttAcl;
+use operator_api::MqttAcl;
 use operator_migration::Report;
 
 use acls::Grantee;

@@ -8,7 +8,7 @@ use broker_policy::Policy;
 use broker_policy::external_user::ExternalUser;
 use operator_api::admit::Admission;
 use operator_api::cluster::PolicySettings;
-use operator_api::latest::{MqttAcl, MqttUser};
+use operator_api::{MqttAcl, MqttUser};
 use operator_aws_iot::{Imported, PolicyFile, import, is_policy};
 use operator_core::policy::{PolicyInput, UserCredential, UserInput, compile};
 use operator_migration::Difference::{self, Gap, Note, Wider};

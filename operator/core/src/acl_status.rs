@@ -1,8 +1,7 @@
 //! The status of an `MqttAcl`. [`crate::policy`] compiles its rules. Pure.
 
 use jiff::Timestamp;
-use operator_api::MqttAclStatus;
-use operator_api::latest::MqttAcl;
+use operator_api::{MqttAcl, MqttAclStatus};
 
 use crate::condition::{Finding, mark_stalled, set_conditions};
 use crate::policy::{AclFacts, Enforcement, Problem};

@@ -1,11 +1,11 @@
 //! Converts enums of the custom resources to those of `broker.toml`. Pure.
 //!
-//! The two sets cannot share types: both are released, and they spell their values differently.
+//! The two sets cannot share types: manifests and `broker.toml` spell their values differently.
 
 use operator_api::cluster::{self, authentication};
 use operator_api::integration::{self, bridge, rule, sink};
 use operator_api::kinds::{extension, schema, stream};
-use operator_api::{latest, remote};
+use operator_api::remote;
 
 /// An enum with an equivalent `T` in the broker's configuration.
 pub(crate) trait ToConfig<T> {
@@ -26,12 +26,16 @@ macro_rules! same_variants {
 }
 
 same_variants! {
+    authentication::CertificateField => CertificateField {
+        CommonName, LastCommonName, AllCommonNames, Dns, Uri, Email
+    }
     authentication::GroupNames => GroupNames { CommonName, Dn, None }
     authentication::HttpRequest => HttpRequest { Json, Form }
     authentication::HttpResponse => HttpResponse { Identity, Status, Json, Text }
     authentication::LdapFlavor => LdapFlavor { Generic, ActiveDirectory }
     authentication::RedisLayout => RedisLayout { Hash, GoAuth }
     authentication::SaltEncoding => SaltEncoding { Base64, Utf8 }
+    authentication::TemplateMethod => TemplateMethod { Post, Get }
     authentication::TokenFrom => TokenFrom { Password, Username }
     authentication::UsernameFrom => CertificateUsername { CommonName, Subject }
     bridge::Direction => Direction { Out, In, Both }
@@ -39,16 +43,13 @@ same_variants! {
     cluster::AuthenticationMethod => Authentication { Password, X509 }
     cluster::ClientCertificates => ClientCertificates { None, Optional, Required }
     cluster::Durability => Durability { Quorum, Local, Memory }
+    cluster::ForwardedHeader => ForwardedHeader { XForwardedFor, Forwarded, XRealIp }
     cluster::PartitionPolicy => PartitionPolicy { Fence, Serve }
     cluster::Protocol => Protocol { Mqtt, Mqtts, Ws, Wss, Http, Https }
+    cluster::SessionWhenFull => SessionWhenFull { DropNewest, Refuse }
     cluster::WhenStale => WhenStale { Keep, Refuse }
-    latest::ForwardedHeader => ForwardedHeader { XForwardedFor, Forwarded, XRealIp }
-    latest::TemplateMethod => TemplateMethod { Post, Get }
     extension::OnFailure => OnHookFailure { Refuse, Continue }
-    integration::WhenFull => WhenFull { DropOldest, DropNewest }
-    latest::CertificateField => CertificateField {
-        CommonName, LastCommonName, AllCommonNames, Dns, Uri, Email
-    }
+    integration::QueueWhenFull => WhenFull { DropOldest, DropNewest }
     remote::TlsMode => TlsMode { VerifyFull, VerifyCa, Require, Disable }
     rule::HttpMethod => HttpMethod { Post, Put, Patch, Get, Delete }
     schema::Compatibility => Compatibility {
@@ -58,13 +59,4 @@ same_variants! {
     sink::Compression => KafkaCompression { None, Gzip, Snappy }
     sink::SaslMechanism => SaslMechanism { Plain, ScramSha256, ScramSha512 }
     stream::WhenFull => StreamWhenFull { DropOldest, Refuse }
-}
-
-impl ToConfig<broker_config::SessionWhenFull> for latest::SessionWhenFull {
-    fn to_config(self) -> broker_config::SessionWhenFull {
-        match self {
-            Self::DropNewest => broker_config::SessionWhenFull::DropNewest,
-            _ => broker_config::SessionWhenFull::Refuse,
-        }
-    }
 }

@@ -8,7 +8,7 @@ use broker_config::{Config, ParseError};
 use broker_policy::{Action, Policy};
 use operator_api::admit::Admission;
 use operator_api::kinds::Kind;
-use operator_api::latest::{MqttAcl, MqttCluster, MqttUser};
+use operator_api::{MqttAcl, MqttCluster, MqttUser};
 use operator_core::cluster::{ClusterFacts, validate};
 use operator_core::policy::{PolicyInput, UserCredential, UserInput, compile};
 use serde::Deserialize as _;

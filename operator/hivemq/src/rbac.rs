@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use broker_policy::PasswordHash;
 use indexmap::IndexMap;
 use mqtt_protocol::topic::validate_filter;
-use operator_api::latest::AclConditions;
+use operator_api::acl::AclConditions;
 use operator_core::policy::check_topic;
 use operator_migration::Difference::{Different, LostAccess, Unsupported};
 use operator_migration::{

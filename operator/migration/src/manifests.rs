@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use broker_policy::PasswordHash;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
-use operator_api::latest::{MqttAcl, MqttCluster, MqttUser};
+use operator_api::{MqttAcl, MqttCluster, MqttUser};
 use operator_core::cluster::{ClusterFacts, ValidatedCluster, validate};
 use operator_core::kinds::Object;
 use operator_core::policy::{

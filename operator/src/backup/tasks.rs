@@ -4,8 +4,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use broker_admin_api::latest::BrokerStatus;
-use broker_admin_api::{Restored, Role};
+use broker_admin_api::{BrokerStatus, Restored, Role};
 use broker_backup::INCREMENTAL_MAGIC;
 use bytes::{Bytes, BytesMut};
 use futures::future::join;

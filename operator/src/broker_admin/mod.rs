@@ -11,11 +11,11 @@ mod https;
 mod https_test;
 mod request;
 
-use broker_admin_api::latest::BrokerStatus;
 use broker_admin_api::{
-    AddLearnerRequest, BootstrapRequest, DemoteRequest, DiagnosisReport, DrainRequest, DrainStatus,
-    MembershipChanged, MoveRequest, MoveStatus, PolicyChangeApplied, PromoteRequest, RemoveRequest,
-    RightsName, RightsRecord, TransferAccepted, TransferRequest, path,
+    AddLearnerRequest, BootstrapRequest, BrokerStatus, DemoteRequest, DiagnosisReport,
+    DrainRequest, DrainStatus, MembershipChanged, MoveRequest, MoveStatus, PolicyChangeApplied,
+    PromoteRequest, RemoveRequest, RightsName, RightsRecord, TransferAccepted, TransferRequest,
+    path,
 };
 use broker_policy::records::Ownership;
 use broker_policy::{BucketIndex, BucketKeys, PolicyChange, PolicyDigests, Record, RecordKey};

@@ -6,12 +6,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, anyhow, bail, ensure};
-use broker_admin_api::latest::BrokerStatus;
-use broker_admin_api::{BrokerState, RaftStatus, Reason};
+use broker_admin_api::{BrokerState, BrokerStatus, RaftStatus, Reason};
 use futures::future::{BoxFuture, join_all};
 use k8s_openapi::api::core::v1::Pod;
 use kube::{Api, ResourceExt as _};
-use operator_api::latest::MqttCluster;
+use operator_api::MqttCluster;
 use operator_core::cluster::names::{ADMIN_PORT, ClusterNames, REPLICAS_MAX};
 use operator_pki::SecretData;
 use serde::Serialize;

@@ -12,7 +12,7 @@ use k8s_openapi::api::networking::v1::NetworkPolicy;
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use kube::ResourceExt as _;
 use kube::core::ApiResource;
-use operator_api::latest::MqttCluster;
+use operator_api::MqttCluster;
 use operator_core::cluster::names::ClusterNames;
 use operator_core::diagnosis::{Dependent, Evidence, Redactor, redact_object};
 use serde_json::{Value, json};

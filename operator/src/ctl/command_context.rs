@@ -6,7 +6,7 @@ use anyhow::{Context as _, Result, bail, ensure};
 use kube::ResourceExt as _;
 use kube::config::Kubeconfig;
 use kube::core::ApiResource;
-use operator_api::latest::{AccessObject, MqttCluster, MqttUser};
+use operator_api::{AccessObject, MqttCluster, MqttUser};
 use serde_json::Value;
 
 use super::Program;

@@ -6,9 +6,8 @@ use std::time::Duration;
 use anyhow::Result;
 use clap::{Arg, Command, CommandFactory as _};
 use k8s_openapi::api::core::v1::Namespace;
-use operator_api::MqttBackup;
-use operator_api::latest::{
-    MqttCluster, MqttExtension, MqttRule, MqttSchema, MqttStream, MqttUser,
+use operator_api::{
+    MqttBackup, MqttCluster, MqttExtension, MqttRule, MqttSchema, MqttStream, MqttUser,
 };
 use operator_core::diagnosis::Dependent;
 

@@ -4,7 +4,7 @@ use anyhow::Result;
 use broker_admin_api::{
     ClientRequest, Device, DeviceDiagnosis, DevicePage, DeviceQuery, DeviceVerdict, path,
 };
-use operator_api::latest::MqttCluster;
+use operator_api::MqttCluster;
 use serde_json::json;
 
 use super::broker_connections::Brokers;

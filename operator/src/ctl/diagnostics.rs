@@ -9,7 +9,7 @@ use jiff::Timestamp;
 use k8s_openapi::api::coordination::v1::Lease;
 use k8s_openapi::api::core::v1::{Event, PersistentVolumeClaim, Pod};
 use kube::ResourceExt as _;
-use operator_api::latest::MqttCluster;
+use operator_api::MqttCluster;
 use operator_core::cluster::names::ClusterNames;
 use operator_core::diagnosis::{BrokerEvidence, Dependent, Evidence};
 

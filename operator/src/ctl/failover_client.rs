@@ -8,15 +8,14 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 use std::time::Duration;
 
 use anyhow::{Result, anyhow};
-use broker_admin_api::latest::BrokerStatus;
-use broker_admin_api::{LoginMethods, path};
+use broker_admin_api::{BrokerStatus, LoginMethods, path};
 use broker_certificates::{CertificateFields, pem};
 use bytes::Bytes;
 use futures::future::join_all;
 use http::{Method, Request, Response, StatusCode};
 use jiff::Timestamp;
 use kube::ResourceExt as _;
-use operator_api::latest::MqttCluster;
+use operator_api::MqttCluster;
 use operator_pki::SecretData;
 use parking_lot::Mutex;
 

@@ -202,8 +202,7 @@ async fn unreadable_objects_are_listed_with_the_others() {
     assert!(text.contains("fleet") && text.contains("broken"), "{text}");
     let text = run(&api, "status").await.unwrap().text;
     assert!(text.contains("mqttuser/ann") && text.contains("mqttrule/copy"), "{text}");
-    let rule = Platform::Kubernetes(api.client())
-        .get::<operator_api::latest::MqttRule>("iot", "copy")
-        .await;
+    let rule =
+        Platform::Kubernetes(api.client()).get::<operator_api::MqttRule>("iot", "copy").await;
     assert!(rule.unwrap_err().to_string().starts_with("MqttRule copy: can't read spec.sql"));
 }

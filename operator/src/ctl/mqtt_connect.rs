@@ -7,8 +7,8 @@ use broker_admin_api::BrokerState;
 use broker_policy::team::prefix_of;
 use kube::ResourceExt as _;
 use mqtt_client::{Connection, Options, ProtocolVersion, ReasonCode};
-use operator_api::cluster::{AuthenticationMethod, ClientCertificates, Protocol};
-use operator_api::latest::{AccessObject as _, Listener, MqttCluster, MqttUser};
+use operator_api::cluster::{AuthenticationMethod, ClientCertificates, Listener, Protocol};
+use operator_api::{AccessObject as _, MqttCluster, MqttUser};
 use tokio_rustls::TlsConnector;
 
 use super::args::LoginArgs;

@@ -3,8 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use broker_admin_api::latest::BrokerStatus;
-use broker_admin_api::{MoveRequest, MoveStatus, path};
+use broker_admin_api::{BrokerStatus, MoveRequest, MoveStatus, path};
 use jiff::Timestamp;
 use operator_core::balance::{Outcome, Pace, Step, describe_distribution, is_balanced, step_for};
 use serde_json::json;

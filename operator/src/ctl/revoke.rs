@@ -11,7 +11,7 @@ use broker_revocation::{
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 use clap::{ArgGroup, Args};
 use kube::ResourceExt as _;
-use operator_api::latest::{AccessObject as _, MqttUser};
+use operator_api::{AccessObject as _, MqttUser};
 use operator_core::cluster::names::ClusterNames;
 use operator_pki::{InternalCertificates, Purpose};
 use rustls_pki_types::CertificateDer;

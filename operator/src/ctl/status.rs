@@ -3,10 +3,9 @@
 use anyhow::Result;
 use indicatif::HumanBytes;
 use kube::ResourceExt as _;
-use operator_api::MqttBackup;
 use operator_api::cluster::PlannedStep;
 use operator_api::kinds::Kind;
-use operator_api::latest::MqttCluster;
+use operator_api::{MqttBackup, MqttCluster};
 use operator_core::cluster::status::short_revision;
 use operator_core::diagnosis::{BrokerEvidence, Evidence, Health, Overview, Symptom};
 use serde_json::json;

@@ -9,7 +9,7 @@ use broker_admin_api::DeviceQuery;
 use futures::{StreamExt as _, TryStreamExt as _};
 use kube::ResourceExt as _;
 use operator_api::acl::UserSelector;
-use operator_api::latest::{AccessObject as _, MqttCluster, MqttUser};
+use operator_api::{AccessObject as _, MqttCluster, MqttUser};
 use operator_core::condition::is_true;
 use operator_migration::spreadsheet;
 use serde_json::{Value, json};

@@ -3,8 +3,7 @@
 use anyhow::{Context as _, Result, bail, ensure};
 use broker_admin_api::{AccessRequest, LoginDiagnosis};
 use jiff::Timestamp;
-use operator_api::kinds;
-use operator_api::latest::{MqttCluster, MqttUser};
+use operator_api::{MqttCluster, MqttUser, kinds};
 use operator_core::diagnosis::{Dependent, Evidence, Why};
 use serde_json::json;
 
@@ -204,7 +203,7 @@ async fn find_external_user(session: &Session, name: &str) -> Result<Option<Obje
     let Some(cluster) = cluster.filter(|one| !one.spec.authentication.is_empty()) else {
         return Ok(None);
     };
-    let decision = query_decision(session, &cluster, &AccessRequest::login_of(name).into()).await?;
+    let decision = query_decision(session, &cluster, &AccessRequest::login_of(name)).await?;
     Ok(decision.login(name).map(|found| Object::OutsideUser(name.to_owned(), found)))
 }
 

@@ -7,7 +7,7 @@ use futures::future::BoxFuture;
 use kube::Resource;
 use kube::core::Status;
 use kube::runtime::watcher;
-use operator_api::latest::MqttCluster;
+use operator_api::MqttCluster;
 use operator_pki::PkiError;
 
 use crate::error_chain::with_causes;
@@ -226,7 +226,7 @@ pub(super) fn api_error_for_kind(
 
 #[cfg(test)]
 mod tests {
-    use operator_api::latest::MqttUser;
+    use operator_api::MqttUser;
 
     use super::*;
 

@@ -3,7 +3,7 @@
 use k8s_openapi::api::core::v1::{ObjectReference, Secret};
 use kube::Resource;
 use kube::runtime::events::{Event, EventType};
-use operator_api::latest::MqttCluster;
+use operator_api::MqttCluster;
 use operator_core::cluster::ValidatedCluster;
 use operator_core::events::StatusEvent;
 use operator_pki::IssueReason;
@@ -107,7 +107,7 @@ pub(super) async fn credentials_replaced(
     user: &str,
     note: &str,
 ) {
-    let related = reference::<operator_api::latest::MqttUser>(&cluster.namespace, user);
+    let related = reference::<operator_api::MqttUser>(&cluster.namespace, user);
     let event = event(EventType::Warning, Some(related), "CredentialsReplaced", note);
     publish(scope, &cluster_reference(cluster), event).await;
 }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use kube::ResourceExt as _;
 use kube::runtime::reflector::Store;
-use operator_api::each_declared_latest;
+use operator_api::each_declared;
 use operator_api::kinds::{Kind, Namespaced};
 use operator_core::kinds::{AnyObject as _, Declared, Object};
 use parking_lot::Mutex;
@@ -22,7 +22,7 @@ pub(crate) struct KindCaches(Vec<Arc<dyn AnyCache>>);
 impl KindCaches {
     /// Starts the watches.
     pub(super) fn watch(watches: &mut Watches, permissions: &Arc<AccessControl>) -> Self {
-        Self(each_declared_latest!(K => watch::<K>(watches, permissions)).into())
+        Self(each_declared!(K => watch::<K>(watches, permissions)).into())
     }
 
     /// The objects of a cluster that are not being deleted, and the kinds that can't be listed. It

@@ -10,7 +10,7 @@ use futures::StreamExt as _;
 use k8s_openapi::api::core::v1::Namespace;
 use kube::api::{ListParams, Patch, PatchParams};
 use kube::{Api, Client, ResourceExt};
-use operator_api::latest::MqttUser;
+use operator_api::MqttUser;
 use operator_core::lenient_decode::decode;
 use serde_json::json;
 

@@ -11,8 +11,8 @@ use kube::runtime::Controller;
 use kube::runtime::controller::Config;
 use kube::runtime::reflector::{self, ObjectRef, Store};
 use kube::{Api, Client, Resource, ResourceExt};
+use operator_api::MqttCluster;
 use operator_api::kinds::Namespaced;
-use operator_api::latest::MqttCluster;
 use operator_core::cluster::names::{
     INSTANCE_LABEL, MANAGED_BY_LABEL, MANAGER, NAME_LABEL, USER_APP, WATCH_LABEL,
 };

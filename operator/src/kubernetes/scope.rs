@@ -17,7 +17,7 @@ use k8s_openapi::api::rbac::v1::{Role, RoleBinding};
 use kube::runtime::events::{Recorder, Reporter};
 use kube::runtime::reflector::Store;
 use kube::{Api, Client, Resource, ResourceExt};
-use operator_api::latest::{AccessObject, MqttAcl, MqttCluster, MqttUser};
+use operator_api::{AccessObject, MqttAcl, MqttCluster, MqttUser};
 use operator_core::cluster::accepted_spec;
 use operator_core::cluster::names::MANAGER;
 use operator_core::lenient_decode::unreadable;

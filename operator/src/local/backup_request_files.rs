@@ -3,8 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use kube::ResourceExt as _;
-use operator_api::MqttBackup;
-use operator_api::latest::{AccessObject as _, MqttCluster, MqttUser};
+use operator_api::{AccessObject as _, MqttBackup, MqttCluster, MqttUser};
 use operator_core::backup::{Failure, IdentityImport, Reason};
 use operator_core::user::SecretData;
 

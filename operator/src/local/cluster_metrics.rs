@@ -1,7 +1,7 @@
 //! Exposes local clusters in the operator's metrics. IO: reads the state directory.
 
 use kube::ResourceExt as _;
-use operator_api::latest::MqttCluster;
+use operator_api::MqttCluster;
 use operator_core::cluster::ClusterNames;
 use operator_pki::Authority;
 

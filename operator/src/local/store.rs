@@ -147,7 +147,7 @@ impl Store {
     }
 
     /// A user's Secret, which is in the user's namespace.
-    pub(crate) fn secret_of(&self, user: &operator_api::latest::MqttUser) -> Option<SecretData> {
+    pub(crate) fn secret_of(&self, user: &operator_api::MqttUser) -> Option<SecretData> {
         self.secret(user.metadata.namespace.as_deref()?, &user.secret_name())
     }
 
@@ -282,10 +282,9 @@ mod tests {
         Identity { kind: Kind::User, namespace: "default".into(), name: "a".into() }
     }
 
-    fn user() -> operator_api::latest::MqttUser {
+    fn user() -> operator_api::MqttUser {
         let spec = serde_json::json!({"clusterRef": {"name": "fleet"}, "authentication": {"password": {}}});
-        let mut user =
-            operator_api::latest::MqttUser::new("a", serde_json::from_value(spec).unwrap());
+        let mut user = operator_api::MqttUser::new("a", serde_json::from_value(spec).unwrap());
         user.metadata.namespace = Some("default".into());
         user
     }

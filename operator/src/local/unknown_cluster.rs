@@ -5,8 +5,7 @@ use std::sync::Arc;
 
 use jiff::Timestamp;
 use kube::ResourceExt;
-use operator_api::MqttBackup;
-use operator_api::latest::{MqttAcl, MqttUser};
+use operator_api::{MqttAcl, MqttBackup, MqttUser};
 use operator_core::acl_status;
 use operator_core::backup::{Reason, status as backup_status};
 use operator_core::kinds;

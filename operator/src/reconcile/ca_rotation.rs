@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker_revocation::{Reason, Revocation};
+use operator_api::MqttUser;
 use operator_api::cluster::AuthorityReport;
-use operator_api::latest::MqttUser;
 use operator_core::cluster::ValidatedCluster;
 use operator_core::rollout::Observed;
 use operator_pki::{

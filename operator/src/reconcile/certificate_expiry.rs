@@ -4,8 +4,7 @@
 //! change here.
 
 use jiff::Timestamp;
-use operator_api::latest::MqttUser;
-use operator_api::{MqttClusterStatus, MqttUserStatus};
+use operator_api::{MqttClusterStatus, MqttUser, MqttUserStatus};
 use operator_core::certificate_expiry::{Certificate, Forecast, Inventory, Place, Role, Validity};
 use operator_core::cluster::{SecretFiles, ValidatedCluster};
 use operator_pki::{

@@ -33,8 +33,7 @@ use std::borrow::Cow;
 use std::sync::Arc;
 
 use jiff::Timestamp;
-use operator_api::MqttClusterStatus;
-use operator_api::latest::MqttCluster;
+use operator_api::{MqttCluster, MqttClusterStatus};
 use operator_core::backup::IdentityImport;
 use operator_core::certificate_expiry::Warning;
 use operator_core::cluster::ValidatedCluster;

@@ -71,7 +71,7 @@ impl DiagnosisState {
 
 #[cfg(test)]
 mod tests {
-    use operator_api::latest::MqttCluster;
+    use operator_api::MqttCluster;
     use operator_core::condition::{Finding, set_conditions};
     use operator_core::diagnosis::Evidence;
 

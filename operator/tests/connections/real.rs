@@ -4,7 +4,7 @@ use k8s_openapi::api::coordination::v1::Lease;
 use kube::api::{Api, PostParams};
 use kube::{Client, Config};
 use operator::test_support::{create_namespace, install_crds, read_kubeconfig};
-use operator_api::latest::MqttUser;
+use operator_api::MqttUser;
 use serde_json::json;
 use test_kit::within;
 use tokio::time::Instant;

@@ -19,7 +19,7 @@ use operator::kubernetes::Settings;
 use operator::test_support::{
     FakeBrokers, Running, create_namespace, install_crds, read_kubeconfig, settings,
 };
-use operator_api::latest::{MqttAcl, MqttCluster, MqttUser};
+use operator_api::{MqttAcl, MqttCluster, MqttUser};
 use serde::Deserialize as _;
 use serde_json::json;
 use test_kit::{Wait, within};

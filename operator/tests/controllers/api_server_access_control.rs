@@ -7,7 +7,7 @@ use k8s_openapi::api::core::v1::Secret;
 use kube::Client;
 use kube::api::DeleteParams;
 use kube::client::Body;
-use operator_api::latest::MqttUser;
+use operator_api::MqttUser;
 use operator_pki::{CertificateFacts, DeviceRequest};
 use serde_json::{Value, json};
 use tokio::sync::watch;

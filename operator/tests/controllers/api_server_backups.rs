@@ -16,7 +16,7 @@ use kube::core::{ApiResource, GroupVersionKind};
 use kube::{Api, ResourceExt as _};
 use operator::backup::keys::PrivateKeys;
 use operator::backup::manual::{Platform, prepare_restore, run_now};
-use operator_api::latest::MqttCluster;
+use operator_api::MqttCluster;
 use operator_pki::SecretData;
 use serde_json::{Value, json};
 use test_servers::manifest;

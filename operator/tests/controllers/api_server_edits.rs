@@ -5,7 +5,7 @@ use k8s_openapi::api::rbac::v1::{Role, RoleBinding, Subject};
 use kube::Client;
 use kube::api::{Api, DeleteParams, Patch, PatchParams, PostParams};
 use operator::test_support::{give_finalizers, read_kubeconfig};
-use operator_api::latest::MqttUser;
+use operator_api::MqttUser;
 use serde::Deserialize as _;
 use serde_json::{Value, json};
 

@@ -2,7 +2,7 @@
 
 use k8s_openapi::api::core::v1::{Pod, Secret, Service};
 use kube::api::{DeleteParams, Patch, PatchParams};
-use operator_api::latest::MqttCluster;
+use operator_api::MqttCluster;
 use serde_json::{Value, json};
 
 use super::api_server::{World, clients};

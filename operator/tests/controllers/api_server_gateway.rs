@@ -8,7 +8,7 @@ use std::process::Command;
 use k8s_openapi::api::core::v1::{Secret, Service};
 use k8s_openapi::api::discovery::v1::EndpointSlice;
 use kube::api::{DeleteParams, ListParams};
-use operator_api::latest::MqttCluster;
+use operator_api::MqttCluster;
 use serde_json::{Value, json};
 use test_kit::certificates::tls_client;
 use test_kit::http::connect_tcp;

@@ -3,7 +3,7 @@
 use broker_policy::RecordKey;
 use k8s_openapi::api::core::v1::{Pod, Secret};
 use kube::api::{DeleteParams, Patch, PatchParams};
-use operator_api::latest::{MqttAcl, MqttCluster};
+use operator_api::{MqttAcl, MqttCluster};
 use serde_json::{Value, json};
 
 use super::api_server::{World, clients};

@@ -1,7 +1,7 @@
 //! Tests sinks, rules, bridges and streams on a real API server, with the chart's RBAC rules.
 
 use k8s_openapi::api::core::v1::{Pod, Secret, Service};
-use operator_api::latest::{MqttBridge, MqttCluster, MqttRule, MqttSink, MqttStream};
+use operator_api::{MqttBridge, MqttCluster, MqttRule, MqttSink, MqttStream};
 use serde_json::{Value, json};
 
 use super::api_server::{World, clients};

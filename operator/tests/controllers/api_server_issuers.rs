@@ -1,7 +1,7 @@
 //! Issuers on a real API server that has no cert-manager.
 
 use k8s_openapi::api::core::v1::Secret;
-use operator_api::latest::{MqttCluster, MqttUser};
+use operator_api::{MqttCluster, MqttUser};
 use serde_json::{Value, json};
 
 use super::api_server::{World, clients};

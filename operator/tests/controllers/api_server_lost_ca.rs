@@ -3,7 +3,7 @@
 use k8s_openapi::api::core::v1::Secret;
 use k8s_openapi::api::events::v1::Event;
 use kube::api::{DeleteParams, ListParams};
-use operator_api::latest::MqttCluster;
+use operator_api::MqttCluster;
 use serde_json::{Value, json};
 
 use super::api_server::{World, clients};

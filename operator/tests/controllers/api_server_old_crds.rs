@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use k8s_openapi::api::apps::v1::StatefulSet;
 use operator::kubernetes::StatusWriter;
-use operator_api::latest::MqttCluster;
+use operator_api::MqttCluster;
 use serde_json::{Value, json};
 
 use super::api_server::{World, clients};

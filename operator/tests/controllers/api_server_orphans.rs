@@ -7,7 +7,7 @@ use kube::Client;
 use kube::api::{Api, DeleteParams, ListParams};
 use kube::client::Body;
 use operator::test_support::{Running, create_namespace, settings};
-use operator_api::latest::{MqttCluster, MqttUser};
+use operator_api::{MqttCluster, MqttUser};
 use serde_json::{Value, json};
 
 use super::api_server::{World, clients};

@@ -7,7 +7,7 @@ use k8s_openapi::api::autoscaling::v2::HorizontalPodAutoscaler;
 use k8s_openapi::api::core::v1::LimitRange;
 use kube::api::{Patch, PatchParams};
 use operator_api::kinds::KINDS;
-use operator_api::latest::{MqttCluster, MqttUser};
+use operator_api::{MqttCluster, MqttUser};
 use serde_json::{Value, json};
 
 use super::api_server::{World, clients};

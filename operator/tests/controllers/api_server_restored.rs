@@ -5,7 +5,7 @@ use k8s_openapi::api::core::v1::Secret;
 use kube::ResourceExt as _;
 use kube::api::{Api, DeleteParams};
 use kube::core::{ApiResource, DynamicObject, GroupVersionKind};
-use operator_api::latest::{MqttCluster, MqttUser};
+use operator_api::{MqttCluster, MqttUser};
 use serde_json::{Value, json};
 
 use super::api_server::{World, clients};

@@ -4,7 +4,7 @@ use broker_admin_api::{SchemaFailure, SchemaTally, VersionTally};
 use broker_policy::Record;
 use k8s_openapi::api::core::v1::ConfigMap;
 use kube::api::DeleteParams;
-use operator_api::latest::MqttSchema;
+use operator_api::MqttSchema;
 use serde_json::{Value, json};
 
 use super::api_server::{World, clients};

@@ -3,7 +3,7 @@
 use k8s_openapi::api::core::v1::{PersistentVolume, PersistentVolumeClaim, Pod};
 use k8s_openapi::api::storage::v1::StorageClass;
 use kube::api::{Api, DeleteParams, Patch, PatchParams};
-use operator_api::latest::MqttCluster;
+use operator_api::MqttCluster;
 use serde_json::{Value, json};
 
 use super::api_server::{World, clients};

@@ -12,8 +12,7 @@ use std::time::Duration;
 
 use kube::core::cel::{compile_schema, validate_compiled};
 use operator_api::kinds::{KINDS, Kind, Namespaced};
-use operator_api::latest::{MqttAcl, MqttCluster, MqttUser};
-use operator_api::{MqttBackup, each_declared_latest};
+use operator_api::{MqttAcl, MqttBackup, MqttCluster, MqttUser, each_declared};
 use operator_core::access_control::{Driver, RetrySchedule};
 use operator_core::cluster::{ClusterFacts, ValidatedCluster, validate};
 use operator_core::kinds::{self, DesiredRecords, Find, Module};
@@ -181,7 +180,7 @@ fn problem(object: &Value) -> Option<String> {
     let own = [of::<MqttCluster>, of::<MqttUser>, of::<MqttAcl>, of::<MqttBackup>];
     own.map(|of| of(object))
         .into_iter()
-        .chain(each_declared_latest!(K => of::<K>(object)))
+        .chain(each_declared!(K => of::<K>(object)))
         .flatten()
         .next()
 }

@@ -1,6 +1,6 @@
 //! The credentials of an archive that need several Secrets.
 
-use operator_api::latest::MqttUser;
+use operator_api::MqttUser;
 use operator_core::backup::{Identities, IdentityImport};
 use operator_pki::SecretData;
 use ring::rand::{SecureRandom as _, SystemRandom};

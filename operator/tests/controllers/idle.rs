@@ -18,7 +18,7 @@ use mock_api::MockApi;
 use operator::kubernetes::lease::{Election, LEASE_DURATION};
 use operator::test_support::FakeBrokers;
 use operator::test_support::{create_namespace, read_kubeconfig, settings};
-use operator_api::latest::MqttCluster;
+use operator_api::MqttCluster;
 use serde_json::{from_value, json};
 use tokio::time::{interval, sleep, timeout};
 

@@ -3,7 +3,7 @@
 use broker_policy::{Record, RecordKey};
 use kube::api::{DeleteParams, Patch, PatchParams};
 use kube::{Api, ResourceExt as _};
-use operator_api::latest::{MqttAcl, MqttCluster, MqttUser};
+use operator_api::{MqttAcl, MqttCluster, MqttUser};
 use operator_core::cluster::{ClusterFacts, for_access_control};
 use operator_core::lenient_decode::decode;
 use serde_json::{Value, json};

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use operator::broker_admin::{AdminIdentity, BrokerEndpoint, HttpsAdmin};
 use operator::policy_sync::{fetch_access_records, poll_statuses};
-use operator_api::latest::{MqttAcl, MqttUser};
+use operator_api::{MqttAcl, MqttUser};
 use operator_core::access_control::{Driver, RetrySchedule};
 use operator_core::cluster::{ClusterFacts, validate};
 use operator_core::lenient_decode::decode;

@@ -5,10 +5,9 @@ use std::time::Instant;
 
 use axum::{Extension, Json};
 use broker_admin_api::AdminRole::{Administrator, Viewer};
-use broker_admin_api::latest::BrokerStatus;
 use broker_admin_api::{
-    BrokerLoad, DiagnosisReport, Gathered, IntegrationKind, OperatorFinding, Overview,
-    ReceivedDiagnosis, SilentBroker, path,
+    BrokerLoad, BrokerStatus, DiagnosisReport, Gathered, IntegrationKind, OperatorFinding,
+    Overview, ReceivedDiagnosis, SilentBroker, path,
 };
 use broker_config::Config;
 use broker_integration_spec::BridgeRecord;

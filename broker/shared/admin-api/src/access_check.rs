@@ -35,6 +35,12 @@ pub struct AccessRequest {
     /// broker looks the user up.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub assume: Option<OutsideIdentity>,
+    /// The QoS of the message or subscription. If omitted, any QoS that is allowed counts.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub qos: Option<u8>,
+    /// The RETAIN flag of the message. If omitted, either value counts.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub retain: Option<bool>,
 }
 
 /// An external user's identity provider and groups.
@@ -79,6 +85,8 @@ impl AccessRequest {
             action: AccessAction::Subscribe,
             topic: "#".into(),
             assume: None,
+            qos: None,
+            retain: None,
         }
     }
 }

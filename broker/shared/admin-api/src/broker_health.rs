@@ -6,7 +6,6 @@ use serde::{Deserialize, Serialize};
 /// The health of a broker's stored data, disk and clock. The default is healthy.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct BrokerHealth {
     /// Repairs in progress, and the repairs and losses of the last 24 hours, oldest first.
     pub repairs: Vec<Repair>,
@@ -31,7 +30,6 @@ pub struct BrokerHealth {
 /// Damage to a broker's stored data, and its outcome.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct Repair {
     /// `log`, `snapshot`, `identity`, `segment`, or `state` for a replica that has diverged.
     pub part: String,
@@ -48,7 +46,6 @@ pub struct Repair {
 /// The outcome of a repair.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
-#[non_exhaustive]
 pub enum RepairState {
     /// The repair is in progress.
     Repairing,

@@ -6,7 +6,6 @@ use serde::{Deserialize, Serialize};
 /// Selects retained messages to delete, as a listing does.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
-#[non_exhaustive]
 pub struct RetainedDeletion {
     /// A Topic Filter that the topic matches.
     pub filter: Option<String>,
@@ -19,7 +18,6 @@ pub struct RetainedDeletion {
 /// Selects offline sessions to delete, as a listing does.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
-#[non_exhaustive]
 pub struct SessionDeletion {
     /// A substring of the client ID or username.
     pub search: Option<String>,

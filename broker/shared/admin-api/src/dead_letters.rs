@@ -8,7 +8,6 @@ use crate::{DeadLetter, IntegrationKind};
 /// Selects a page of dead letters, oldest first.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
-#[non_exhaustive]
 pub struct DeadLetterQuery {
     /// The kind of integration. Defaults to `rule`.
     pub kind: IntegrationKind,

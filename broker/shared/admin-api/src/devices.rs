@@ -11,7 +11,6 @@ pub const PLUGIN_CLIENT_ID: &str = "kubectl-mqtt-";
 
 /// The registry's entry for a client ID. Times are Unix milliseconds.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-#[non_exhaustive]
 pub struct Device {
     /// The client ID.
     pub client_id: String,
@@ -70,7 +69,6 @@ pub struct DeviceRefusal {
 // Persisted by position: only append variants.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
-#[non_exhaustive]
 pub enum RefusalKind {
     /// The TLS handshake or CONNECT, for example because of credentials, a ban or a quota.
     Connect,
@@ -121,7 +119,6 @@ impl DeviceRefusal {
 /// Body of `POST /v1/devices/list`. A device must meet all conditions.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
-#[non_exhaustive]
 pub struct DeviceQuery {
     /// A substring of the client ID or username, ignoring ASCII case.
     pub search: String,
@@ -167,7 +164,6 @@ pub struct DevicePage {
 
 /// Response to `POST /v1/devices/describe`: why a device is silent.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-#[non_exhaustive]
 pub struct DeviceDiagnosis {
     /// The registry's entry; `null` if it has none.
     pub device: Option<Device>,
@@ -198,7 +194,6 @@ pub struct DeviceDiagnosis {
 /// How a device is doing.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
-#[non_exhaustive]
 pub enum DeviceVerdict {
     /// It is online, and nothing is being refused.
     Healthy,

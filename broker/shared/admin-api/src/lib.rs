@@ -58,7 +58,6 @@ mod trace;
 mod traffic;
 mod usage;
 
-pub mod latest;
 pub mod path;
 
 pub use access_check::{

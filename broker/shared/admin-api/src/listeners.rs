@@ -12,7 +12,6 @@ pub struct ListenerList {
 
 /// An MQTT listener.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-#[non_exhaustive]
 pub struct ListenerSummary {
     /// Its name.
     pub name: String,

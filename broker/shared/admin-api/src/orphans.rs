@@ -5,7 +5,6 @@ use serde::{Deserialize, Serialize};
 
 /// A stream, a consumer group, a queue or a user's sessions, kept in case the definition returns.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-#[non_exhaustive]
 pub struct Orphan {
     /// Its kind and name, such as `stream/plant`, `group/plant/billing`, `rule/hot`, `bridge/cloud`,
     /// `dead/rule/hot` or `user/pump-7`.

@@ -7,7 +7,7 @@ pub const HEALTHZ: &str = "/healthz";
 pub const READYZ: &str = "/readyz";
 /// `GET`: Prometheus text metrics. Unauthenticated unless `admin.metrics_need_viewer` is set.
 pub const METRICS: &str = "/metrics";
-/// `GET`: [`crate::latest::BrokerStatus`].
+/// `GET`: [`crate::BrokerStatus`].
 pub const STATUS: &str = "/v1/status";
 /// `GET`: `broker_policy::PolicyDigests`.
 pub const POLICY_DIGESTS: &str = "/v1/policy/digests";

@@ -9,7 +9,6 @@ use crate::NodeId;
 /// no connected broker has data.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
-#[non_exhaustive]
 pub struct RecoverRequest {
     /// The node ID of the plan's survivor, which must receive this request. If unset, the request
     /// only returns the plan.
@@ -18,7 +17,6 @@ pub struct RecoverRequest {
 
 /// The plan of a recovery.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-#[non_exhaustive]
 pub struct Recovery {
     /// The broker with the most recent Raft log, which becomes the only member.
     pub survivor: Replica,
@@ -40,7 +38,6 @@ impl Recovery {
 
 /// One broker's copy of the Raft log.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-#[non_exhaustive]
 pub struct Replica {
     /// The broker's name.
     pub name: String,

@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::{DrainStatus, NodeId};
+use crate::{BrokerHealth, DrainStatus, NodeId};
 
-/// The fields of [`crate::latest::BrokerStatus`] that version 0.2.0 has.
+/// Response to `GET /v1/status`: this broker's current view.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct BrokerStatus {
     /// Name of the broker, e.g. `fleet-0`; the common name of its peer certificate.
@@ -68,6 +68,18 @@ pub struct BrokerStatus {
     /// Rules, sinks and bridges, ordered by kind and name.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub integrations: Vec<crate::IntegrationStatus>,
+    /// Repairs, disk pressure and the clock offset. Older brokers omit it.
+    #[serde(default)]
+    pub health: BrokerHealth,
+    /// The cluster's 100 most recent orphans.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub orphans: Vec<crate::Orphan>,
+    /// The shared limits that are reached or nearly reached, with their largest users.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub near_limits: Vec<crate::NearLimit>,
+    /// The subscriptions that ACLs deny in this broker's sessions. The leader also counts all durable sessions.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub dormant_subscriptions: Option<std::num::NonZeroU64>,
 }
 
 /// Client connection attempts since the process started.

@@ -8,7 +8,6 @@ use crate::StreamMessage;
 /// Body of `POST /v1/streams/search`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
-#[non_exhaustive]
 pub struct StreamSearch {
     /// The stream's name.
     pub name: String,

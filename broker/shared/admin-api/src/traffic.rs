@@ -6,7 +6,6 @@ use serde::{Deserialize, Serialize};
 /// Body of `POST /v1/clients/senders`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
-#[non_exhaustive]
 pub struct SenderQuery {
     /// Whether to sort by bytes instead of messages.
     pub by_bytes: bool,

@@ -25,7 +25,6 @@ impl Fill {
 
 /// A limit that clients share, and that is reached or nearly reached.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-#[non_exhaustive]
 pub struct NearLimit {
     /// What it limits, such as `queued bytes` or `retained messages`.
     pub limit: String,
@@ -57,7 +56,6 @@ impl NearLimit {
 /// A user's part of a shared limit.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct LimitUser {
     /// `null` for anonymous clients, and for an unknown owner of retained messages.
     pub username: Option<String>,

@@ -5,8 +5,9 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use broker_admin_api::ProblemSeverity::{Critical, Warning};
-use broker_admin_api::latest::BrokerStatus;
-use broker_admin_api::{Fill, NearLimit, Problem, ProblemSeverity, ProblemSubject, Usage};
+use broker_admin_api::{
+    BrokerStatus, Fill, NearLimit, Problem, ProblemSeverity, ProblemSubject, Usage,
+};
 
 use super::{HealthInputs, as_sentence, problem};
 

@@ -1,7 +1,6 @@
 //! Describes a broker's disk faults, repairs and clock skew, for every place that reports them.
 
-use broker_admin_api::latest::BrokerStatus;
-use broker_admin_api::{Repair, RepairState};
+use broker_admin_api::{BrokerStatus, Repair, RepairState};
 
 /// A fault of a broker's disk or clock, most severe first. The names are condition reasons.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]

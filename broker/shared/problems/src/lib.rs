@@ -7,9 +7,8 @@ mod quorum_recovery;
 use std::collections::{BTreeMap, BTreeSet};
 
 use broker_admin_api::ProblemSeverity::{Critical, Warning};
-use broker_admin_api::latest::BrokerStatus;
 use broker_admin_api::{
-    BrokerState, DiagnosisReport, Health, Problem, ProblemSeverity, ProblemSubject,
+    BrokerState, BrokerStatus, DiagnosisReport, Health, Problem, ProblemSeverity, ProblemSubject,
     ReceivedDiagnosis, SilentBroker,
 };
 

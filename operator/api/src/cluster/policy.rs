@@ -3,7 +3,7 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::acl::Subject;
+use crate::acl::{Subject, UserSelector};
 use crate::reference::SecretKeyRef;
 use crate::schema;
 
@@ -61,7 +61,7 @@ pub struct PolicySettings {
     {"rule": "self.all(s, !has(s.anonymous))",
      "message": "anonymous clients can't be administrators: specify a user or a group"},
 ]))]
-    pub dynamic_security_administrators: Vec<Subject>,
+    pub dynamic_security_administrators: Vec<Administrator>,
     /// A Mosquitto dynamic security file, as from `mosquitto_ctrl dynsec init`; default key:
     /// `dynamic-security.json`. Its clients, groups and roles are imported once.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -87,5 +87,38 @@ impl Default for PolicySettings {
             dynamic_security_administrators: Vec::new(),
             dynamic_security_secret_ref: None,
         }
+    }
+}
+
+/// A user or group in the cluster's namespace. Exactly one field must be set.
+#[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq, Eq)]
+#[schemars(extend("x-kubernetes-validations" = [
+    {"rule": "(has(self.users) ? 1 : 0) + (has(self.user) ? 1 : 0) + (has(self.group) ? 1 : 0) + \
+         (has(self.anonymous) ? 1 : 0) == 1",
+     "message": "a subject requires exactly one of users, user, group and anonymous: use a separate entry for each"},
+    {"rule": "!has(self.anonymous) || self.anonymous",
+     "message": "anonymous must be true: remove the entry to exclude anonymous clients"},
+]))]
+#[serde(rename_all = "camelCase", default)]
+pub struct Administrator {
+    /// Selects MqttUsers by label.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub users: Option<UserSelector>,
+    /// The name of an MqttUser object.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(schema_with = "schema::name")]
+    pub user: Option<String>,
+    /// A group name. Members can be MqttUsers, external users or dynamic security clients.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(schema_with = "schema::outside_group")]
+    pub group: Option<String>,
+    /// Clients without credentials.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub anonymous: Option<bool>,
+}
+
+impl From<Administrator> for Subject {
+    fn from(Administrator { users, user, group, anonymous }: Administrator) -> Self {
+        Self { users, user, group, anonymous, ..Self::default() }
     }
 }

@@ -1,12 +1,74 @@
 //! The `MqttBridge` resource: a bridge to a remote broker. Pure.
 
+use kube::CustomResource;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::reference::SecretName;
-pub use crate::released::{MqttBridge, MqttBridgeSpec};
+use super::{IntegrationStatus, Queue, WhenFull};
+use crate::reference::{LocalClusterRef, SecretName};
 use crate::remote::RemoteTls;
 use crate::schema;
+
+crate::crds::cluster_resource! {
+    /// A bridge to a remote broker.
+    #[derive(CustomResource, JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
+    #[kube(
+        kind = "MqttBridge",
+        plural = "mqttbridges",
+        shortname = "mqb",
+        status = "IntegrationStatus",
+        doc = "Forwards messages to and from a remote broker.",
+        printcolumn(name = "Delivered", type_ = "integer", json_path = ".status.delivered"),
+        printcolumn(name = "Failed", type_ = "integer", json_path = ".status.failed"),
+        printcolumn(name = "Waiting", type_ = "integer", json_path = ".status.waiting"),
+        printcolumn(name = "Error", type_ = "string", priority = 1, json_path = ".status.lastError"),
+    )]
+    #[schemars(extend("x-kubernetes-validations" = [
+        {"rule": "!has(self.will) || self.notifications != 'Both'",
+         "message": "notifications Both uses the connection's will: remove will, or use Local"},
+    ]))]
+    #[serde(rename_all = "camelCase")]
+    pub struct MqttBridgeSpec {
+        /// The cluster that this resource belongs to.
+        pub cluster_ref: LocalClusterRef,
+        /// The remote broker.
+        pub remote: Remote,
+        /// Topic mappings. A bridge used only by rules needs none.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        #[schemars(length(min = 0, max = 1000))]
+        pub topics: Vec<BridgeTopic>,
+        /// Where the connection state is published, as a retained `1` or `0`.
+        #[serde(default)]
+        pub notifications: Notifications,
+        /// The connection state topic; default: `$SYS/broker/connection/CLIENT_ID/state`.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        #[schemars(schema_with = "schema::topic_name")]
+        pub notification_topic: Option<String>,
+        /// Whether the state `1` is forwarded on connect if an outgoing filter matches its topic.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        pub forward_state: bool,
+        /// Whether retained messages are resent when the remote broker has lost the session.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        pub resend_retained: bool,
+        /// Whether outgoing messages are dropped while disconnected. Messages from rules stay
+        /// queued.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        pub drop_while_disconnected: bool,
+        /// The will on the remote broker.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        pub will: Option<Will>,
+        /// Queue limits.
+        #[serde(default)]
+        pub queue: Queue,
+        /// Whether a full queue rejects new messages, or drops as in `queue.whenFull`; default: Drop.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        pub when_full: Option<WhenFull>,
+        /// The dead-letter topic; default: `dead-letter/NAME`.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        #[schemars(schema_with = "schema::topic_name")]
+        pub dead_letter_topic: Option<String>,
+    }
+}
 
 /// A bridge's remote broker.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]

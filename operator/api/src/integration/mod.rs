@@ -1,7 +1,6 @@
 //! The integration resources: sinks, rules and bridges. Pure.
 
 pub mod bridge;
-mod legacy;
 pub mod rule;
 pub mod sink;
 
@@ -10,7 +9,6 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::schema;
-pub use legacy::Integration;
 
 /// Cluster-wide queue limits.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
@@ -26,17 +24,26 @@ pub struct Queue {
     pub messages_max: Option<u64>,
     /// Which message a full queue drops.
     #[serde(default)]
-    pub when_full: WhenFull,
+    pub when_full: QueueWhenFull,
 }
 
 /// Which message a full queue drops.
 #[derive(Serialize, Deserialize, JsonSchema, Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum WhenFull {
+pub enum QueueWhenFull {
     /// The oldest message.
     #[default]
     DropOldest,
     /// The incoming message.
     DropNewest,
+}
+
+/// Whether a full queue drops or rejects messages.
+#[derive(Serialize, Deserialize, JsonSchema, Clone, Copy, Debug, PartialEq, Eq)]
+pub enum WhenFull {
+    /// Drops the message that `queue.whenFull` selects.
+    Drop,
+    /// Rejects a new QoS 1 or 2 message, and drops one with QoS 0.
+    Refuse,
 }
 
 /// The observed state of a sink, rule or bridge. A broker's share of `matched`, `delivered` and

@@ -2,11 +2,59 @@
 
 use std::collections::BTreeMap;
 
+use kube::CustomResource;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-pub use crate::released::{MqttRule, MqttRuleSpec};
+use super::{IntegrationStatus, Queue, WhenFull};
+use crate::kinds::stream::RuleStream;
+use crate::reference::LocalClusterRef;
 use crate::schema;
+
+crate::crds::cluster_resource! {
+    /// An SQL query over messages, and its actions.
+    #[derive(CustomResource, JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
+    #[kube(
+        kind = "MqttRule",
+        plural = "mqttrules",
+        shortname = "mqr",
+        status = "IntegrationStatus",
+        doc = "Selects messages or events with SQL and forwards the results.",
+        printcolumn(name = "Matched", type_ = "integer", json_path = ".status.matched"),
+        printcolumn(name = "Delivered", type_ = "integer", json_path = ".status.delivered"),
+        printcolumn(name = "Failed", type_ = "integer", json_path = ".status.failed"),
+        printcolumn(name = "Waiting", type_ = "integer", json_path = ".status.waiting"),
+        printcolumn(name = "Error", type_ = "string", priority = 1, json_path = ".status.lastError"),
+    )]
+    #[serde(rename_all = "camelCase")]
+    pub struct MqttRuleSpec {
+        /// The cluster that this resource belongs to.
+        pub cluster_ref: LocalClusterRef,
+        /// The query in EMQX's dialect, such as `SELECT payload.t AS t FROM "devices/+/telemetry"`.
+        #[schemars(schema_with = "schema::text::<65_536>")]
+        pub sql: String,
+        /// Actions run for each result row. `${name}` expands to a selected field.
+        #[schemars(length(min = 1, max = 16))]
+        pub actions: Vec<Action>,
+        /// Whether each publisher's messages are delivered in order. An ordered rule runs on one
+        /// broker at a time.
+        #[serde(default)]
+        pub ordered: bool,
+        /// Queue limits.
+        #[serde(default)]
+        pub queue: Queue,
+        /// Whether a full queue rejects new messages, or drops as in `queue.whenFull`; default: Drop.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        pub when_full: Option<WhenFull>,
+        /// The dead-letter topic; default: `dead-letter/NAME`.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        #[schemars(schema_with = "schema::topic_name")]
+        pub dead_letter_topic: Option<String>,
+        /// A stream to read, which allows replay; default: live messages.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        pub stream: Option<RuleStream>,
+    }
+}
 
 /// An action run for each result row. Exactly one field must be set.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]

@@ -20,23 +20,22 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use crate::admit::Admission;
-use crate::latest::{MqttAcl, MqttCluster, MqttUser};
-use crate::{MqttBackup, crd};
+use crate::{MqttAcl, MqttBackup, MqttCluster, MqttUser, crd};
 
 /// Evaluates an expression for each declared kind and returns an array.
 ///
-/// `each_declared_latest!(K => crd::<K>())` returns their CRDs.
+/// `each_declared!(K => crd::<K>())` returns their CRDs.
 #[macro_export]
 #[rustfmt::skip]
-macro_rules! each_declared_latest {
+macro_rules! each_declared {
     ($K:ident => $value:expr) => {
         [
-            { type $K = $crate::latest::MqttSink; $value },
-            { type $K = $crate::latest::MqttRule; $value },
-            { type $K = $crate::latest::MqttBridge; $value },
-            { type $K = $crate::latest::MqttSchema; $value },
-            { type $K = $crate::latest::MqttExtension; $value },
-            { type $K = $crate::latest::MqttStream; $value },
+            { type $K = $crate::MqttSink; $value },
+            { type $K = $crate::MqttRule; $value },
+            { type $K = $crate::MqttBridge; $value },
+            { type $K = $crate::MqttSchema; $value },
+            { type $K = $crate::MqttExtension; $value },
+            { type $K = $crate::MqttStream; $value },
         ]
     };
 }
@@ -49,7 +48,7 @@ pub static KINDS: LazyLock<Vec<Kind>> = LazyLock::new(|| {
         Kind::new::<MqttAcl>,
         Kind::new::<MqttBackup>,
     ];
-    own.map(|new| new()).into_iter().chain(each_declared_latest!(K => Kind::new::<K>())).collect()
+    own.map(|new| new()).into_iter().chain(each_declared!(K => Kind::new::<K>())).collect()
 });
 
 /// The names, definition and admission of one kind.

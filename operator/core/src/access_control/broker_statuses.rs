@@ -4,8 +4,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use broker_admin_api::latest::BrokerStatus;
-use broker_admin_api::{BrokerState, Role};
+use broker_admin_api::{BrokerState, BrokerStatus, Role};
 use broker_policy::Revision;
 
 /// Whether the brokers are in sync with the compiled policy.

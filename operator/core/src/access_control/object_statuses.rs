@@ -1,9 +1,8 @@
 //! Builds the current statuses of a cluster's users, ACLs and declared objects. Pure.
 
 use jiff::Timestamp;
-use operator_api::latest::{AccessObject as _, MqttAcl, MqttUser};
 use operator_api::user::CertificateReport;
-use operator_api::{MqttAclStatus, MqttUserStatus};
+use operator_api::{AccessObject as _, MqttAcl, MqttAclStatus, MqttUser, MqttUserStatus};
 
 use crate::acl_status::{self, AclStatusInput};
 use crate::kinds::{Object, Reports, Status};

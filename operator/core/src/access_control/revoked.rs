@@ -1,7 +1,6 @@
 //! Compiles `spec.tls.revocation` into a record, and tracks the brokers' revocation list. Pure.
 
-use broker_admin_api::BrokerState;
-use broker_admin_api::latest::BrokerStatus;
+use broker_admin_api::{BrokerState, BrokerStatus};
 use broker_policy::{Record, RecordKey};
 use broker_revocation::{DECLARED, REVOCATION_LEVEL, Reason, Revocation, Shard};
 use operator_api::cluster::{RevocationReason, RevokedCertificate};

@@ -8,7 +8,7 @@ use broker_policy::records::{Owner, Ownership};
 use broker_policy::{Record, RecordKey, RecordSet, Revision};
 use jiff::Timestamp;
 use operator_api::acl::RuleAction;
-use operator_api::latest::{MqttAcl, MqttCluster};
+use operator_api::{MqttAcl, MqttCluster};
 
 use super::revoked::{Declared, ListSource};
 use super::{BrokerStatuses, Coverage, FailureKind, PushFailure, Report, RetrySchedule, SyncState};

@@ -4,13 +4,12 @@ use std::collections::HashSet;
 use std::num::NonZeroU32;
 use std::time::{Duration, Instant};
 
-use broker_admin_api::latest::BrokerStatus;
-use broker_admin_api::{BrokerState, Role};
+use broker_admin_api::{BrokerState, BrokerStatus, Role};
 use broker_policy::{
     Action, AuthDecision, Credential, Policy, RecordKey, RecordSet, RefusalReason, Revision,
 };
 use jiff::Timestamp;
-use operator_api::latest::{MqttAcl, MqttUser};
+use operator_api::{MqttAcl, MqttUser};
 
 use super::{BrokerStatuses, Driver, FailureKind, PushFailure, Report, RetrySchedule, SyncState};
 use crate::cluster::ValidatedCluster;

@@ -4,8 +4,7 @@ use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use operator_api::backup::{ArchiveReport, RUN_ANNOTATION};
 use operator_api::cluster::FoundedFrom;
-use operator_api::latest::{AccessObject as _, MqttUser};
-use operator_api::{MqttBackup, MqttBackupStatus, MqttClusterStatus};
+use operator_api::{AccessObject as _, MqttBackup, MqttBackupStatus, MqttClusterStatus, MqttUser};
 
 use super::job::{JobKind, JobRequest, Progress, build, progress};
 use super::restore::{Step, next_step};

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use k8s_openapi::ByteString;
-use operator_api::latest::{AccessObject as _, MqttUser};
+use operator_api::{AccessObject as _, MqttUser};
 use serde::{Deserialize, Serialize};
 
 use crate::user::SecretData;

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use broker_policy::team::prefix_of;
 use jiff::{SignedDuration, Timestamp};
 use operator_api::cluster::BackupSource;
-use operator_api::latest::{AccessObject as _, ClusterRef, MqttUser, MqttUserSpec};
+use operator_api::{AccessObject as _, ClusterRef, MqttUser, MqttUserSpec};
 use serde::{Deserialize, Serialize};
 
 use super::Identities;

@@ -5,8 +5,7 @@
 
 use jiff::Timestamp;
 use operator_api::cluster::{BackupSource, FoundedFrom};
-use operator_api::latest::MqttCluster;
-use operator_api::{MqttBackup, MqttClusterStatus};
+use operator_api::{MqttBackup, MqttCluster, MqttClusterStatus};
 
 use super::{Failure, IdentityImport, Reason, Series};
 use crate::cluster::failure_status::report_not_ready;

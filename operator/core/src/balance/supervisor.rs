@@ -1,7 +1,6 @@
 //! Decides when to rebalance a cluster, and checkpoints the progress. Pure.
 
-use broker_admin_api::MoveRequest;
-use broker_admin_api::latest::BrokerStatus;
+use broker_admin_api::{BrokerStatus, MoveRequest};
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 

@@ -1,7 +1,6 @@
 //! Tests of when the operator rebalances a cluster.
 
-use broker_admin_api::MoveStatus;
-use broker_admin_api::latest::BrokerStatus;
+use broker_admin_api::{BrokerStatus, MoveStatus};
 use jiff::{SignedDuration, Timestamp};
 
 use super::{BalanceInput, Decision};

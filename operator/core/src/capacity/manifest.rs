@@ -1,7 +1,7 @@
 //! Renders a capacity plan as an `MqttCluster` manifest. Pure.
 
 use broker_config::{ListenerLimits, Mqtt, Sessions};
-use operator_api::latest::Listener;
+use operator_api::cluster::Listener;
 use operator_api::{GROUP, VERSION};
 use serde_json::{Value, json};
 

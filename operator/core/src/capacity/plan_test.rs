@@ -1,7 +1,7 @@
 //! Tests of capacity plans, with round costs that are easy to verify.
 
+use operator_api::MqttCluster;
 use operator_api::admit::Admission;
-use operator_api::latest::MqttCluster;
 use proptest::prelude::*;
 use proptest::sample::select;
 use serde_json::{Value, json};

@@ -4,8 +4,7 @@ use data_encoding::HEXLOWER;
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference};
 use operator_api::cluster::ServerCertificate;
-use operator_api::latest::MqttCluster;
-use operator_api::{IssuerRef, KeyAlgorithm};
+use operator_api::{IssuerRef, KeyAlgorithm, MqttCluster};
 use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 

@@ -6,7 +6,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use jiff::{SignedDuration, Timestamp};
 use operator_api::IssuerRef;
-use operator_api::latest::CertificateSource;
+use operator_api::cluster::authentication::CertificateSource;
 use serde_json::{Value, json};
 
 use super::{find_condition, issuer_ref, message_or_reason};

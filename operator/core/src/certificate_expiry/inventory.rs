@@ -5,8 +5,7 @@ use std::fmt;
 
 use broker_certificates::expiry::BUNDLE_MAX;
 use jiff::Timestamp;
-use operator_api::MqttUserStatus;
-use operator_api::latest::MqttUser;
+use operator_api::{MqttUser, MqttUserStatus};
 
 use super::thresholds::Validity;
 use super::user::validity_of_user;

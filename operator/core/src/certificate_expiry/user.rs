@@ -1,8 +1,7 @@
 //! The expiry condition of an MqttUser's certificate. Pure.
 
 use jiff::Timestamp;
-use operator_api::latest::MqttUser;
-use operator_api::{MqttUserStatus, measure};
+use operator_api::{MqttUser, MqttUserStatus, measure};
 
 use super::CERTIFICATE_RENEWED;
 use super::inventory::Place;

@@ -2,7 +2,7 @@
 //! while an edit is invalid, even across operator restarts. Pure.
 
 use k8s_openapi::api::core::v1::ConfigMap;
-use operator_api::latest::{MqttCluster, MqttClusterSpec};
+use operator_api::{MqttCluster, MqttClusterSpec};
 use serde::{Deserialize, Serialize};
 
 use super::build::ACCEPTED;

@@ -5,7 +5,6 @@ use std::path::PathBuf;
 
 use broker_config::{self as config, Secret};
 use operator_api::cluster::{AuthenticationMethod, authentication as api};
-use operator_api::latest;
 use operator_api::remote::RemoteTls;
 use operator_api::{SecretName, measure};
 
@@ -79,7 +78,7 @@ pub(super) fn provider_configs(
         .collect()
 }
 
-fn provider_config(spec: &latest::IdentitySource, files: &mut SecretFiles) -> config::RawProvider {
+fn provider_config(spec: &api::IdentitySource, files: &mut SecretFiles) -> config::RawProvider {
     files.field = format!("authentication {:?}", spec.name);
     config::RawProvider {
         name: spec.name.clone(),
@@ -115,7 +114,7 @@ fn provider_config(spec: &latest::IdentitySource, files: &mut SecretFiles) -> co
     }
 }
 
-fn template(spec: &latest::HttpTemplate, files: &mut SecretFiles) -> config::HttpTemplate {
+fn template(spec: &api::HttpTemplate, files: &mut SecretFiles) -> config::HttpTemplate {
     let mut secret =
         |at: &Option<_>, key| Some(from_file(files.add_ref(at.as_ref()?, key, Content::Text)));
     config::HttpTemplate {
@@ -128,7 +127,7 @@ fn template(spec: &latest::HttpTemplate, files: &mut SecretFiles) -> config::Htt
     }
 }
 
-fn groups(spec: &latest::IdentitySource) -> impl Iterator<Item = &String> {
+fn groups(spec: &api::IdentitySource) -> impl Iterator<Item = &String> {
     spec.groups.iter().chain(spec.certificates.iter().flat_map(|spec| &spec.groups))
 }
 
@@ -285,7 +284,7 @@ fn ldap(spec: &api::LdapSource, files: &mut SecretFiles) -> config::LdapSource {
 }
 
 fn certificates(
-    spec: &latest::CertificateSource,
+    spec: &api::CertificateSource,
     files: &mut SecretFiles,
 ) -> config::CertificateSource {
     let lists = spec.crl_secret_ref.as_ref();

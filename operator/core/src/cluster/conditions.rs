@@ -2,8 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use broker_admin_api::latest::BrokerStatus;
-use broker_admin_api::{BrokerState, Role};
+use broker_admin_api::{BrokerState, BrokerStatus, Role};
 
 use super::disk_clock_conditions::{self, DISK_SPACE_AVAILABLE};
 use super::failure_status::certificates_invalid;

@@ -12,7 +12,6 @@ use broker_config::{
 };
 use data_encoding::HEXLOWER;
 use operator_api::cluster as api;
-use operator_api::latest;
 use sha2::{Digest, Sha256};
 
 use super::build::TOKEN_DIR;
@@ -191,7 +190,7 @@ fn raw_tls(cluster: &ValidatedCluster, placement: &Placement) -> RawTls {
     }
 }
 
-fn raw_listener(listener: &latest::Listener, placement: &Placement) -> RawListener {
+fn raw_listener(listener: &api::Listener, placement: &Placement) -> RawListener {
     let port = placement.listener_ports.get(&listener.name).copied();
     let (proxy_protocol, forwarded_header, trusted_proxies) =
         super::proxies::proxy_settings(listener.proxy.as_ref());

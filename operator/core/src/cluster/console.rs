@@ -1,8 +1,7 @@
 //! Renders `spec.console` as the `[console]` table and a port. Pure.
 
 use broker_config as config;
-use operator_api::cluster::{ConsoleProtocol, ConsoleRoles};
-use operator_api::latest::{Console, ConsoleOidc, Listener};
+use operator_api::cluster::{Console, ConsoleOidc, ConsoleProtocol, ConsoleRoles, Listener};
 
 use super::authentication::{from_file, tls};
 use super::configuration::Placement;

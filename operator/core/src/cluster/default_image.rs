@@ -1,8 +1,8 @@
 //! Resolves the default image repository to a sibling of the operator's. Pure.
 
 use k8s_openapi::api::apps::v1::StatefulSet;
+use operator_api::MqttCluster;
 use operator_api::cluster::DEFAULT_IMAGE_REPOSITORY;
-use operator_api::latest::MqttCluster;
 
 use super::build::CONTAINER_NAME;
 use crate::rollout::History;

@@ -4,8 +4,7 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 
 use broker_config as config;
-use operator_api::cluster::AuthenticationMethod;
-use operator_api::latest::{Enrolment, Listener};
+use operator_api::cluster::{AuthenticationMethod, Enrolment, Listener};
 
 use super::authentication::{CERTIFICATE, parse_seconds};
 use super::configuration::Placement;

@@ -2,8 +2,7 @@
 //! `Ready` reports what to change. Pure.
 
 use jiff::Timestamp;
-use operator_api::MqttClusterStatus;
-use operator_api::latest::MqttCluster;
+use operator_api::{MqttCluster, MqttClusterStatus};
 
 use super::Problem;
 use crate::condition::{Finding, is_true, mark_stalled, set_conditions};

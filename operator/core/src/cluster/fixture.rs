@@ -1,6 +1,6 @@
 //! Test fixtures: validated clusters from YAML.
 
-use operator_api::latest::MqttCluster;
+use operator_api::MqttCluster;
 
 use super::{ClusterFacts, Platform, ValidatedCluster, validate};
 

@@ -86,7 +86,7 @@ fn collect_missing(built: &Value, installed: &Value, path: &str, missing: &mut V
 
 #[cfg(test)]
 mod tests {
-    use operator_api::latest::MqttAcl;
+    use operator_api::MqttAcl;
 
     use super::*;
 

@@ -3,8 +3,7 @@
 use std::collections::BTreeMap;
 
 use k8s_openapi::api::core::v1::Service;
-use operator_api::cluster::ServiceType;
-use operator_api::latest::Listener;
+use operator_api::cluster::{Listener, ServiceType};
 
 use super::ValidatedCluster;
 use crate::condition::Finding;

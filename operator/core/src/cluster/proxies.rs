@@ -1,7 +1,7 @@
 //! Renders the `proxy` field of listeners, the console and enrolment. Pure.
 
 use broker_config::{ForwardedHeader, TrustedProxies};
-use operator_api::latest::Proxy;
+use operator_api::cluster::Proxy;
 
 use super::{Problem, ProblemReason, ValidatedCluster};
 use crate::enum_conversion::ToConfig;

@@ -3,7 +3,7 @@
 
 use std::cmp::Ordering;
 
-use broker_admin_api::latest::BrokerStatus;
+use broker_admin_api::BrokerStatus;
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;

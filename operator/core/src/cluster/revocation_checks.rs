@@ -1,10 +1,9 @@
 //! The broker settings and status condition for external CRLs and OCSP. Pure.
 
-use broker_admin_api::RevocationCheck;
-use broker_admin_api::latest::BrokerStatus;
+use broker_admin_api::{BrokerStatus, RevocationCheck};
 use broker_config as config;
 use operator_api::cluster as api;
-use operator_api::latest::CertificateSource;
+use operator_api::cluster::authentication::CertificateSource;
 
 use super::authentication::parse_seconds;
 use super::secret_files::{Content, SecretFiles};

@@ -1,7 +1,7 @@
 //! Gateway API routes for the ports that name a Gateway, and their condition. Pure.
 
-use operator_api::cluster::{ConsoleProtocol, Protocol};
-use operator_api::latest::{GatewayRef, Listener, MqttClusterSpec};
+use operator_api::MqttClusterSpec;
+use operator_api::cluster::{ConsoleProtocol, GatewayRef, Listener, Protocol};
 use serde_json::{Value, json};
 
 use super::ValidatedCluster;

@@ -7,8 +7,7 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use data_encoding::HEXLOWER;
-use operator_api::SecretKeyRef;
-use operator_api::latest::MqttCluster;
+use operator_api::{MqttCluster, SecretKeyRef};
 use sha2::{Digest, Sha256};
 
 use super::names::WATCH_LABEL;

@@ -1,7 +1,8 @@
 //! Renders `spec.tls.serverCertificates` and other issuer fields as broker configuration. Pure.
 
 use broker_config::NamedCertificate;
-use operator_api::latest::{IdentitySource, MqttCluster};
+use operator_api::MqttCluster;
+use operator_api::cluster::authentication::IdentitySource;
 
 use super::secret_files::{Content, SecretFiles};
 use super::{ClusterFacts, Platform, Problem, ValidatedCluster};

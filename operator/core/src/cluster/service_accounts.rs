@@ -1,7 +1,7 @@
 //! Renders `spec.serviceAccounts` as an identity provider. Pure.
 
 use broker_config::{JwtSource, RawProvider, SERVICE_ACCOUNT_PROVIDER};
-use operator_api::latest::MqttCluster;
+use operator_api::MqttCluster;
 
 use super::secret_files::{Content, SecretFiles};
 use super::{Platform, Problem, ValidatedCluster};

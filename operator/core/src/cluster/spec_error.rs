@@ -1,6 +1,6 @@
 //! Cluster spec errors that CRD validation cannot detect. Pure data.
 
-use operator_api::latest::MqttCluster;
+use operator_api::MqttCluster;
 
 /// Why a well-formed spec cannot be applied.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -1,9 +1,8 @@
 //! Tests of a cluster's status.
 
-use broker_admin_api::latest::BrokerStatus;
 use broker_admin_api::{
-    BrokerState, CertificateStatus, Member, NodeId, PolicyCounts, PolicyStatus, RaftStatus, Role,
-    ServedCertificate,
+    BrokerHealth, BrokerState, BrokerStatus, CertificateStatus, Member, NodeId, PolicyCounts,
+    PolicyStatus, RaftStatus, Role, ServedCertificate,
 };
 use jiff::Timestamp;
 use operator_api::{Condition, MqttClusterStatus};
@@ -37,7 +36,7 @@ fn broker(ordinal: u64) -> Observed {
             is_terminating: false,
             failure: None,
         }),
-        status: Ok(BrokerStatus::from(broker_admin_api::BrokerStatus {
+        status: Ok(BrokerStatus {
             name: format!("fleet-{ordinal}"),
             node_id: NodeId(ordinal + 1),
             cluster_id: "01KABCDEF".into(),
@@ -85,7 +84,11 @@ fn broker(ordinal: u64) -> Observed {
             failing_sources: Default::default(),
             unstable_links: Vec::new(),
             integrations: Vec::new(),
-        })),
+            health: BrokerHealth::default(),
+            orphans: Vec::new(),
+            near_limits: Vec::new(),
+            dormant_subscriptions: None,
+        }),
     }
 }
 

@@ -5,12 +5,12 @@
 
 use std::time::Duration;
 
+use operator_api::cluster::authentication::IdentitySource;
 use operator_api::cluster::{
-    Discovery, Durability, DurabilityRule, FoundedFrom, PartitionPolicy, PolicySettings,
-    PullPolicy, Resources, Retained, WhenDeleted,
+    Discovery, Durability, DurabilityRule, FoundedFrom, Listener, PartitionPolicy, PolicySettings,
+    PullPolicy, Resources, Retained, Sessions, WhenDeleted,
 };
-use operator_api::latest::{IdentitySource, Listener, MqttCluster, Sessions};
-use operator_api::{SecretKeyRef, measure};
+use operator_api::{MqttCluster, SecretKeyRef, measure};
 
 use super::build::pod_template::check_overlay;
 use super::configuration::{self, Placement};
@@ -111,9 +111,9 @@ pub struct ValidatedCluster {
     /// Whether a team has a quota.
     pub has_team_quotas: bool,
     /// The endpoint at which devices get their certificates.
-    pub enrolment: Option<operator_api::latest::Enrolment>,
+    pub enrolment: Option<operator_api::cluster::Enrolment>,
     /// The console's own port, and its logins.
-    pub console: Option<operator_api::latest::Console>,
+    pub console: Option<operator_api::cluster::Console>,
     /// The bearer token for Prometheus; `None` if metrics need no authentication.
     pub metrics_token: Option<SecretKeyRef>,
     /// The Secret with a CA provided by the user or by cert-manager.
@@ -149,7 +149,7 @@ pub struct ValidatedCluster {
     /// The pod template overlay; may be empty.
     pub pod_template: serde_json::Map<String, serde_json::Value>,
     /// Additional metadata of backup and restore Jobs.
-    pub jobs: operator_api::latest::JobMetadata,
+    pub jobs: operator_api::cluster::JobMetadata,
     /// The broker configuration overlay; may be empty.
     pub broker_config: serde_json::Map<String, serde_json::Value>,
 }

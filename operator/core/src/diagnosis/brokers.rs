@@ -1,7 +1,6 @@
 //! Diagnoses one broker: volume, pod, process, peer links and certificates. Pure.
 
-use broker_admin_api::latest::BrokerStatus;
-use broker_admin_api::{IntegrationStatus, ProblemSeverity};
+use broker_admin_api::{BrokerStatus, IntegrationStatus, ProblemSeverity};
 use broker_problems::{BrokerProblem, HostFault, HostReport, limit_problems};
 use jiff::{SignedDuration, Timestamp};
 

@@ -4,8 +4,7 @@
 use broker_admin_api::{DiagnosisReport, OperatorFinding};
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
-use operator_api::latest::MqttUser;
-use operator_api::{Condition, MqttUserStatus};
+use operator_api::{Condition, MqttUser, MqttUserStatus};
 
 use super::conditions::{self, CHECK_OPERATOR};
 use super::{Area, Evidence, Symptom, objects};

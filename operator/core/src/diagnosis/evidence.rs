@@ -1,10 +1,9 @@
 //! The observed state that a diagnosis is based on. Any part may be missing. Pure.
 
-use broker_admin_api::latest::BrokerStatus;
+use broker_admin_api::BrokerStatus;
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{Event, PersistentVolumeClaim, Pod};
-use operator_api::latest::MqttCluster;
-use operator_api::{Condition, MqttBackup};
+use operator_api::{Condition, MqttBackup, MqttCluster};
 
 use super::Dependent;
 use crate::cluster::names::ClusterNames;

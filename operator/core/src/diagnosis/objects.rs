@@ -3,8 +3,7 @@
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use operator_api::kinds::{KINDS, Kind};
-use operator_api::latest::MqttUser;
-use operator_api::{Condition, MqttBackup, MqttUserStatus, measure};
+use operator_api::{Condition, MqttBackup, MqttUser, MqttUserStatus, measure};
 use serde::Deserialize;
 use serde_json::Value;
 

@@ -1,6 +1,6 @@
 //! The output of the `status` and `why` commands, as printed by `-o json`. Pure.
 
-use broker_admin_api::latest::BrokerStatus;
+use broker_admin_api::BrokerStatus;
 use jiff::Timestamp;
 use operator_api::{Condition, MqttBackupStatus, MqttClusterStatus};
 use serde::Serialize;

@@ -6,7 +6,7 @@ use std::path::Path;
 
 use broker_policy::RecordKey;
 use jiff::Timestamp;
-use operator_api::latest::MqttCluster;
+use operator_api::MqttCluster;
 
 use super::secret_copies::{Copies, PREFIX};
 use super::{

@@ -5,8 +5,7 @@ use broker_config::{ExtensionGrants, ExtensionLimits, ExtensionSpec};
 use broker_extension::ExtensionRecord;
 use broker_policy::records::Kind as _;
 use operator_api::kinds::extension as api;
-use operator_api::latest::MqttExtension;
-use operator_api::{MqttExtensionStatus, measure};
+use operator_api::{MqttExtension, MqttExtensionStatus, measure};
 
 use super::integrations::invalid;
 use super::oci_image::Image;

@@ -7,7 +7,7 @@ use broker_config::ExtensionSpec;
 use broker_extension::ExtensionRecord;
 use broker_policy::records::Digest;
 use broker_policy::{Record, RecordKey};
-use operator_api::latest::MqttExtension;
+use operator_api::MqttExtension;
 use serde_json::{Value, json};
 
 use super::{Access, Declared as _, Find, Image, Module, ModuleCache, ModuleRequest, Next, Source};

@@ -3,9 +3,9 @@
 //! An out-of-range number becomes a value that fails the broker's validation.
 
 use broker_config as config;
-use operator_api::integration::{Queue, bridge, rule, sink};
-use operator_api::latest::{LineFormat, MqttBridge, MqttRule, MqttSink, WhenFull};
-use operator_api::measure;
+use operator_api::integration::sink::LineFormat;
+use operator_api::integration::{Queue, WhenFull, bridge, rule, sink};
+use operator_api::{MqttBridge, MqttRule, MqttSink, measure};
 
 use super::credentials::{Credentials, FindSecret, Login};
 use crate::cluster::SecretFiles;
@@ -53,7 +53,7 @@ fn queue(spec: &Queue, when_full: Option<WhenFull>) -> config::QueueSpec {
         messages_max: spec.messages_max.unwrap_or(default.messages_max),
         when_full: match when_full {
             Some(WhenFull::Refuse) => config::WhenFull::Refuse,
-            _ => spec.when_full.to_config(),
+            Some(WhenFull::Drop) | None => spec.when_full.to_config(),
         },
     }
 }
@@ -172,7 +172,7 @@ fn kafka(
 }
 
 fn http(
-    spec: &operator_api::latest::HttpSink,
+    spec: &operator_api::integration::sink::HttpSink,
     files: &mut SecretFiles,
     find: FindSecret<'_>,
 ) -> config::HttpSink {

@@ -6,8 +6,7 @@ use broker_integration_spec::{BridgeRecord, Rule, RuleRecord, SinkRecord, Stream
 use broker_policy::RecordKey;
 use heck::ToLowerCamelCase as _;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
-use operator_api::IntegrationStatus;
-use operator_api::latest::{MqttBridge, MqttRule, MqttSink};
+use operator_api::{IntegrationStatus, MqttBridge, MqttRule, MqttSink};
 
 use super::schema::require_schemas;
 use super::status::{last_error, to_timestamp};

@@ -9,7 +9,7 @@ use std::sync::{Arc, LazyLock};
 use broker_admin_api::IntegrationStatus as Reported;
 use broker_policy::{Record, RecordKey, records};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
-use operator_api::each_declared_latest;
+use operator_api::each_declared;
 use operator_api::kinds::{self as api, CustomResourceExt, HasStatus, Namespaced};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -124,7 +124,7 @@ impl Traits {
 
 /// The declared kinds. Kinds that refer to others come last.
 pub static DECLARED: LazyLock<Vec<Kind>> = LazyLock::new(|| {
-    let mut kinds = Vec::from(each_declared_latest!(K => Kind::of::<K>()));
+    let mut kinds = Vec::from(each_declared!(K => Kind::of::<K>()));
     kinds.sort_by_key(|kind| kind.traits.has_references);
     kinds
 });

@@ -6,7 +6,7 @@ use broker_config::{ExtensionSpec, SchemaSpec, SchemaText, SchemaVersion};
 use broker_extension::{ExtensionRecord, ModuleMetadata};
 use broker_policy::Record;
 use broker_schema::SchemaRecord;
-use operator_api::latest::{MqttExtension, MqttSchema};
+use operator_api::{MqttExtension, MqttSchema};
 
 use crate::enum_conversion::ToConfig;
 

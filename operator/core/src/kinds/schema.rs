@@ -6,9 +6,8 @@ use broker_policy::RecordKey;
 use broker_schema::{Schema, SchemaError, SchemaRecord};
 use heck::ToLowerCamelCase as _;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
-use operator_api::MqttSchemaStatus;
 use operator_api::kinds::schema::{Failure, VersionStatus};
-use operator_api::latest::MqttSchema;
+use operator_api::{MqttSchema, MqttSchemaStatus};
 
 use super::integrations::INVALID_SQL;
 use super::status::to_timestamp;

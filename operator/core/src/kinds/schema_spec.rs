@@ -7,9 +7,8 @@ use base64::engine::general_purpose::STANDARD;
 use broker_config::{self as config, text_decoding};
 use broker_schema::{SchemaFiles, bundle};
 use k8s_openapi::api::core::v1::ConfigMap;
-use operator_api::ConfigMapKeyRef;
-use operator_api::kinds::schema::{Protobuf, Version};
-use operator_api::latest::{MqttSchema, PayloadEncoding};
+use operator_api::kinds::schema::{PayloadEncoding, Protobuf, Version};
+use operator_api::{ConfigMapKeyRef, MqttSchema};
 use serde::Deserialize as _;
 use serde_json::Value;
 

@@ -1,8 +1,8 @@
 //! Tests of inline and ConfigMap definitions in an MqttSchema.
 
 use broker_config::SchemaVersion;
+use operator_api::MqttSchema;
 use operator_api::admit::Admission;
-use operator_api::latest::MqttSchema;
 use serde_json::{Value, json};
 
 use super::schema_spec;

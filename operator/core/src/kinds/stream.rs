@@ -6,9 +6,8 @@ use broker_admin_api::{IntegrationStatus as Reported, StreamGroupStatus};
 use broker_config::{StreamGroup, StreamRetention, StreamSpec, StreamWhenFull};
 use broker_integration_spec::StreamRecord;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
-use operator_api::kinds::stream::GroupStatus;
-use operator_api::latest::{Group, MqttStream};
-use operator_api::{MqttStreamStatus, measure};
+use operator_api::kinds::stream::{Group, GroupStatus};
+use operator_api::{MqttStream, MqttStreamStatus, measure};
 
 use super::integrations::invalid;
 use super::status::{QUEUE_HAS_ROOM, to_timestamp};

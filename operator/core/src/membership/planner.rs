@@ -1,7 +1,6 @@
 //! Derives the next membership step from the desired state and the brokers' statuses. Pure.
 
-use broker_admin_api::latest::BrokerStatus;
-use broker_admin_api::{BrokerState, Member, Role};
+use broker_admin_api::{BrokerState, BrokerStatus, Member, Role};
 
 use super::planner_types::{Desired, ObservedBroker, RefuseReason, Step, WaitReason};
 use super::voters::LeaderView;

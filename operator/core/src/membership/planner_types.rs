@@ -1,7 +1,6 @@
 //! The input and output types of the membership planner. Pure.
 
-use broker_admin_api::NodeId;
-use broker_admin_api::latest::BrokerStatus;
+use broker_admin_api::{BrokerStatus, NodeId};
 use jiff::SignedDuration;
 
 /// The desired membership.

@@ -1,7 +1,6 @@
 //! The replica count during scaling. Pure.
 
-use broker_admin_api::Role;
-use broker_admin_api::latest::BrokerStatus;
+use broker_admin_api::{BrokerStatus, Role};
 
 use crate::cluster::ValidatedCluster;
 

@@ -1,9 +1,8 @@
 //! A simulated Raft cluster for tests, with disks, membership and elections.
 
-use broker_admin_api::latest::BrokerStatus;
 use broker_admin_api::{
-    BrokerState, CertificateStatus, DrainRequest, DrainStatus, Member, NodeId, PeerLink,
-    PolicyCounts, PolicyStatus, RaftStatus, Role,
+    BrokerHealth, BrokerState, BrokerStatus, CertificateStatus, DrainRequest, DrainStatus, Member,
+    NodeId, PeerLink, PolicyCounts, PolicyStatus, RaftStatus, Role,
 };
 use jiff::SignedDuration;
 
@@ -249,7 +248,7 @@ impl SimulatedCluster {
                 member.matched_index = known.map(|b| b.matched).filter(|matched| *matched > 0);
             }
         }
-        BrokerStatus::from(broker_admin_api::BrokerStatus {
+        BrokerStatus {
             name: broker.name.clone(),
             node_id: broker.node_id,
             cluster_id: CLUSTER_ID.to_owned(),
@@ -290,7 +289,11 @@ impl SimulatedCluster {
             failing_sources: Default::default(),
             unstable_links: Vec::new(),
             integrations: Vec::new(),
-        })
+            health: BrokerHealth::default(),
+            orphans: Vec::new(),
+            near_limits: Vec::new(),
+            dormant_subscriptions: None,
+        }
     }
 
     fn raft(&self, broker: &SimulatedBroker, role: Role, members: Vec<Member>) -> RaftStatus {

@@ -1,7 +1,6 @@
 //! Chooses the members and voters while the cluster has a leader. Pure.
 
-use broker_admin_api::latest::BrokerStatus;
-use broker_admin_api::{Member, PromoteRequest};
+use broker_admin_api::{BrokerStatus, Member, PromoteRequest};
 use jiff::SignedDuration;
 
 use super::planner::{View, majority, ordinal, wait};

@@ -9,8 +9,8 @@ use k8s_openapi::api::networking::v1::{
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{
     LabelSelector, LabelSelectorRequirement, ObjectMeta,
 };
+use operator_api::MqttCluster;
 use operator_api::cluster::{Monitoring, Presence};
-use operator_api::latest::MqttCluster;
 use serde_json::{Value, json};
 
 use super::{RUNBOOK_URL, Settings, alerts, dashboards};

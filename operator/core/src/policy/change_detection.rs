@@ -5,7 +5,7 @@ use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use operator_api::cluster::PolicySettings;
-use operator_api::latest::{MqttAcl, MqttUser};
+use operator_api::{MqttAcl, MqttUser};
 
 /// A change to the objects that a policy is compiled from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

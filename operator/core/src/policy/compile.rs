@@ -7,7 +7,7 @@ use broker_policy::{
     DefaultAccess, Group, Record, RecordKey, RecordKind, RecordSet, Role, RoleAssignment, Settings,
 };
 use operator_api::cluster::{Access, PolicySettings};
-use operator_api::latest::{AccessObject as _, MqttAcl, MqttCluster};
+use operator_api::{AccessObject as _, MqttAcl, MqttCluster};
 
 use super::acl_entries::acl_entries;
 use super::problem::{Problem, ProblemReason};

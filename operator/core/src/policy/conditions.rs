@@ -1,8 +1,8 @@
 //! Validates and compiles `spec.when` of an MqttAcl. Pure.
 
 use broker_policy::record::{Conditions, Share, flags_matching};
-use operator_api::acl::RuleAction;
-use operator_api::latest::{AclConditions, MqttAcl, Subject};
+use operator_api::MqttAcl;
+use operator_api::acl::{AclConditions, RuleAction, Subject};
 
 use super::problem::{Problem, ProblemReason};
 

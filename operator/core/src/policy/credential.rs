@@ -6,7 +6,7 @@ use std::num::NonZeroU32;
 use broker_policy::password::{Argon2Cost, GENERATED_ITERATIONS};
 use broker_policy::{Digest, PasswordError, PasswordHash};
 use jiff::Timestamp;
-use operator_api::latest::{AccessObject as _, MqttUser};
+use operator_api::{AccessObject as _, MqttUser};
 
 use super::{OWNED_RECORDS_LEVEL, Problem, ProblemReason, UserCredential};
 use crate::cluster::ValidatedCluster;

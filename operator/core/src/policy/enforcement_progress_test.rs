@@ -1,7 +1,7 @@
 //! Tests of per-object enforcement tracking.
 
 use broker_policy::RecordKey;
-use operator_api::latest::{MqttAcl, MqttUser};
+use operator_api::{MqttAcl, MqttUser};
 
 use super::test_support::Objects;
 use super::{CompiledPolicy, EnforcedRecords, Enforcement, Progress};

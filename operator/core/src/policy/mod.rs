@@ -63,7 +63,7 @@ use std::num::NonZeroU32;
 use broker_policy::record::PreviousPassword;
 use broker_policy::{PasswordHash, RecordKey, RecordSet, Revision, ScramCredential};
 use operator_api::cluster::PolicySettings;
-use operator_api::latest::{MqttAcl, MqttUser};
+use operator_api::{MqttAcl, MqttUser};
 
 pub use change_detection::{InputFingerprints, SourceChange};
 pub use compile::{Compiler, compile};
@@ -161,7 +161,7 @@ pub struct CompiledPolicy {
     pub records: RecordSet,
     /// Errors in the cluster's own settings.
     pub problems: Vec<Problem>,
-    /// The cluster's users, by [key](operator_api::latest::AccessObject::key).
+    /// The cluster's users, by [key](operator_api::AccessObject::key).
     pub users: BTreeMap<String, UserFacts>,
     /// The cluster's ACLs, by key.
     pub acls: BTreeMap<String, AclFacts>,

@@ -2,8 +2,8 @@
 
 use broker_policy::{Action, Policy, Record};
 use mqtt_protocol::topic::{covers, matches};
-use operator_api::acl::{AclRule, Effect, RuleAction, TopicMatch, UserSelector};
-use operator_api::latest::{ClusterRef, MqttAcl, MqttAclSpec, MqttUser, MqttUserSpec, Subject};
+use operator_api::acl::{AclRule, Effect, RuleAction, Subject, TopicMatch, UserSelector};
+use operator_api::{ClusterRef, MqttAcl, MqttAclSpec, MqttUser, MqttUserSpec};
 use proptest::prelude::*;
 use proptest::sample::{select, subsequence};
 

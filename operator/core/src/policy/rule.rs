@@ -5,8 +5,8 @@ use std::cmp::Reverse;
 
 use broker_policy::bad_placeholders::{self, PlaceholderError};
 use mqtt_protocol::topic::overlaps;
-use operator_api::acl::{AclRule, Effect, RuleAction, TopicMatch};
-use operator_api::latest::{AclConditions, MqttAcl};
+use operator_api::MqttAcl;
+use operator_api::acl::{AclConditions, AclRule, Effect, RuleAction, TopicMatch};
 
 use super::REPLAY_LEVEL;
 use super::conditions::check_conditions;

@@ -1,7 +1,7 @@
 //! Maps a compiled ACL entry back to its MqttAcl rule. Pure.
 
 use broker_policy::Acl;
-use operator_api::latest::MqttAcl;
+use operator_api::MqttAcl;
 
 use super::acl_entries::acl_entries;
 use super::rule::check_rules;

@@ -7,9 +7,9 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use broker_policy::client_selector::{ClientSelector, literal_prefix};
 use broker_policy::external_user::EVERYONE;
 use broker_policy::service_account;
-use operator_api::acl::UserSelector;
+use operator_api::AccessObject as _;
+use operator_api::acl::{Subject, UserSelector};
 use operator_api::admit::is_object_name;
-use operator_api::latest::{AccessObject as _, Subject};
 
 use super::problem::{Problem, ProblemReason};
 use super::teams::{self, group_name};

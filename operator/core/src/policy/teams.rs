@@ -12,7 +12,7 @@ use broker_policy::records::Opaque;
 use broker_policy::{Record, RoleAssignment, service_account, team};
 use operator_api::acl::{RuleAction, TopicMatch};
 use operator_api::cluster::{Access, PolicySettings};
-use operator_api::latest::{AccessObject, MqttAcl, MqttCluster, MqttUser};
+use operator_api::{AccessObject, MqttAcl, MqttCluster, MqttUser};
 
 use super::ROLE_PREFIX;
 use super::compile::Groups;

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use broker_policy::external_user::ExternalUser;
 use broker_policy::{Action, Policy, service_account};
-use operator_api::latest::{AccessObject as _, MqttAcl, MqttUser};
+use operator_api::{AccessObject as _, MqttAcl, MqttUser};
 use proptest::prelude::*;
 use proptest::sample::{select, subsequence};
 use serde_json::{Value, from_value, json};

@@ -2,7 +2,7 @@
 
 use broker_policy::{PasswordHash, Policy};
 use operator_api::cluster::PolicySettings;
-use operator_api::latest::{MqttAcl, MqttUser};
+use operator_api::{MqttAcl, MqttUser};
 use serde::Deserialize as _;
 
 use super::{CompiledPolicy, Compiler, PolicyInput, UserCredential, UserInput};

@@ -8,7 +8,7 @@ use broker_policy::{
     Acl, AclType, ClientIdPattern, Group, GroupMembership, Quotas, Record, RecordKey, RecordKind,
     RecordSet, Role, RoleAssignment, service_account,
 };
-use operator_api::latest::{AccessObject as _, MqttAcl};
+use operator_api::{AccessObject as _, MqttAcl};
 
 use super::compile::Groups;
 use super::enforcement_progress::assignments;

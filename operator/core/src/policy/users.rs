@@ -6,8 +6,7 @@ use broker_policy::team::prefix_of;
 use broker_policy::{Client, ClientIdPattern, GroupMembership, Quotas, RoleAssignment};
 use jiff::Timestamp;
 use mqtt_protocol::types::ClientId;
-use operator_api::latest::{AccessObject as _, MqttUser};
-use operator_api::measure;
+use operator_api::{AccessObject as _, MqttUser, measure};
 
 use super::problem::{Problem, ProblemReason};
 use super::rule::level_problem;

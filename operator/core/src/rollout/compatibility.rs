@@ -1,7 +1,7 @@
 //! Version compatibility checks for upgrades and downgrades. Pure.
 
+use operator_api::MqttCluster;
 use operator_api::cluster::PlannedStep;
-use operator_api::latest::MqttCluster;
 
 use super::persisted_state::{Attempt, History, Release};
 use crate::cluster::{Problem, ProblemReason};

@@ -1,7 +1,6 @@
 //! The input types of the rollout planner. Pure data.
 
-use broker_admin_api::latest::BrokerStatus;
-use broker_admin_api::{BrokerState, Role};
+use broker_admin_api::{BrokerState, BrokerStatus, Role};
 use jiff::{SignedDuration, Timestamp};
 
 use crate::cluster::ValidatedCluster;

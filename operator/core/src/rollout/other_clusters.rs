@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 
 use jiff::Timestamp;
-use operator_api::latest::MqttClusterSpec;
+use operator_api::MqttClusterSpec;
 
 use super::persisted_state::{History, Release};
 use crate::cluster::{Problem, ProblemReason};

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use broker_admin_api::Connects;
 use jiff::Timestamp;
 use operator_api::cluster::{FoundedFrom, Image, Resources};
-use operator_api::latest::{MqttCluster, MqttClusterSpec};
+use operator_api::{MqttCluster, MqttClusterSpec};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
+use operator_api::MqttClusterSpec;
 use operator_api::cluster::OnFailure;
-use operator_api::latest::MqttClusterSpec;
 
 use super::persisted_state::Release;
 use super::window::Windows;

@@ -1,8 +1,7 @@
 //! A test harness that drives a simulated rollout with a spec, a history and a status.
 
 use broker_admin_api::{Connects, ServedCertificate};
-use operator_api::MqttClusterStatus;
-use operator_api::latest::MqttCluster;
+use operator_api::{MqttCluster, MqttClusterStatus};
 
 use super::simulated::{Roll, seconds};
 use super::{History, NextStep, Observed, OtherClusters, RolloutInput};

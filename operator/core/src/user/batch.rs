@@ -1,6 +1,6 @@
 //! Selects the next batch of users whose credentials are reconciled. Pure.
 
-use operator_api::latest::MqttUser;
+use operator_api::MqttUser;
 
 use crate::policy::age_sort_key;
 

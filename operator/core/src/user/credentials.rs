@@ -7,8 +7,8 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use broker_policy::{PasswordHash, ScramCredential, scram};
 use jiff::Timestamp;
 use k8s_openapi::ByteString;
-use operator_api::cluster::AuthenticationMethod;
-use operator_api::latest::{Listener, MqttUser};
+use operator_api::MqttUser;
+use operator_api::cluster::{AuthenticationMethod, Listener};
 
 use super::rotation::Rotation;
 use crate::cluster::ValidatedCluster;

@@ -2,7 +2,7 @@
 
 use broker_revocation::{List, Reason, Revocation};
 use jiff::{SignedDuration, Timestamp};
-use operator_api::latest::MqttUser;
+use operator_api::MqttUser;
 
 use super::SecretData;
 use super::orphaned::{Orphan, Orphans, Step, restored_secret, select_orphan, tombstone};

@@ -8,7 +8,7 @@ use broker_policy::PasswordHash;
 use broker_policy::record::PreviousPassword;
 use broker_policy::scram::ScramCredential;
 use jiff::{SignedDuration, Timestamp};
-use operator_api::latest::MqttUser;
+use operator_api::MqttUser;
 use serde::{Deserialize, Serialize};
 
 use super::credentials::{USERNAME, stored_password};

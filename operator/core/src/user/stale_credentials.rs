@@ -3,8 +3,7 @@
 //! Deleting a user's Secret requests new credentials, so the old ones must stop working. A clean-up
 //! can do this by accident, so the operator warns about it.
 
-use operator_api::MqttUserStatus;
-use operator_api::latest::MqttUser;
+use operator_api::{MqttUser, MqttUserStatus};
 
 use crate::condition::is_true;
 use crate::policy::UserCredential;

@@ -1,9 +1,8 @@
 //! The status of a user. Pure.
 
 use jiff::Timestamp;
-use operator_api::latest::MqttUser;
 use operator_api::user::CertificateReport;
-use operator_api::{Condition, MqttUserStatus};
+use operator_api::{Condition, MqttUser, MqttUserStatus};
 
 use crate::certificate_expiry::{CERTIFICATE_RENEWED, user_expiry_condition};
 use crate::condition::{Finding, mark_stalled, set_conditions};

@@ -1,7 +1,7 @@
 //! EMQX's ACL rules, from `acl.conf` or the built-in database.
 
 use broker_config::text_decoding::{UNREADABLE, UNREADABLE_ADVICE};
-use operator_api::latest::AclConditions;
+use operator_api::acl::AclConditions;
 use operator_migration::{Error, Location};
 
 use super::acl_subject::RuleSubject;

@@ -6,8 +6,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use broker_policy::external_user::{EVERYONE, group_of_user};
-use operator_api::acl::{self, Effect, RuleAction, TopicMatch, UserSelector};
-use operator_api::latest::{AclConditions, ClusterRef, MqttAcl, MqttAclSpec, Subject};
+use operator_api::acl::{
+    self, AclConditions, Effect, RuleAction, Subject, TopicMatch, UserSelector,
+};
+use operator_api::{ClusterRef, MqttAcl, MqttAclSpec};
 
 use super::Plan;
 use crate::{Difference, Error, object_name};

@@ -8,7 +8,7 @@ use broker_policy::records::Owner;
 use broker_policy::{Edit, Policy, Record};
 use operator_api::admit::{Admission, Refusal};
 use operator_api::cluster::FoundedFrom;
-use operator_api::latest::{MqttBridge, MqttCluster, MqttRule, MqttSchema, MqttSink};
+use operator_api::{MqttBridge, MqttCluster, MqttRule, MqttSchema, MqttSink};
 use operator_core::kinds::{DesiredRecords, Find, Kind, Object};
 use operator_core::policy::{Problem, ProblemReason};
 use operator_pki::{CertificateFacts, ExternalRoot};

@@ -3,8 +3,7 @@
 use std::collections::BTreeMap;
 
 use broker_policy::PasswordHash;
-use operator_api::SecretKeyRef;
-use operator_api::latest::{ClusterRef, MqttUser, MqttUserSpec};
+use operator_api::{ClusterRef, MqttUser, MqttUserSpec, SecretKeyRef};
 use operator_core::policy::{check_client_id, check_username};
 
 use super::Plan;

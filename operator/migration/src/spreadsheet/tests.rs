@@ -58,10 +58,10 @@ fn every_form_of_serial_number_is_kept_in_a_valid_manifest() {
     let users =
         import(file.as_bytes(), &Options { cluster: "fleet", ..Options::default() }).unwrap();
     let parsed: Vec<Value> = serde_saphyr::from_multiple(&users.to_yaml()).unwrap();
-    let admission = operator_api::admit::Admission::of::<operator_api::latest::MqttUser>();
+    let admission = operator_api::admit::Admission::of::<operator_api::MqttUser>();
     let names = parsed
         .iter()
-        .map(|it| admission.admit::<operator_api::latest::MqttUser>(it, None).unwrap().username());
+        .map(|it| admission.admit::<operator_api::MqttUser>(it, None).unwrap().username());
     assert_eq!(Vec::from_iter(names), [&["0042"][..], &serials].concat());
 }
 

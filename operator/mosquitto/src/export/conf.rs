@@ -4,8 +4,7 @@ use std::time::Duration;
 
 use broker_config::Mqtt;
 use broker_policy::Policy;
-use operator_api::cluster::{AuthenticationMethod, ClientCertificates, Protocol};
-use operator_api::latest::Listener;
+use operator_api::cluster::{AuthenticationMethod, ClientCertificates, Listener, Protocol};
 use operator_core::cluster::ValidatedCluster;
 use operator_pki::{LeafRequest, Purpose, ensure_leaf, read_external_ca};
 use serde_json::Value;

@@ -6,8 +6,8 @@ use std::sync::Arc;
 
 use broker_config::{BridgeRemote, BridgeSpec, Notifications, Secret};
 use broker_mosquitto::ConfAnalysis;
+use operator_api::MqttBridge;
 use operator_api::admit::Admission;
-use operator_api::latest::MqttBridge;
 use operator_core::user::SecretData;
 use serde_json::{Value, json};
 

@@ -3,8 +3,8 @@
 use broker_config::{Limits, Mqtt, Sessions, Sys};
 use broker_mosquitto::ConfAnalysis;
 use broker_policy::Policy;
+use operator_api::MqttCluster;
 use operator_api::admit::Admission;
-use operator_api::latest::MqttCluster;
 use operator_core::policy::ANONYMOUS_DENIED;
 use serde_json::{Value, json};
 

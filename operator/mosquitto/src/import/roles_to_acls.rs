@@ -8,8 +8,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use broker_mosquitto::{EVERYTHING_ROLE, PATTERN_ROLE};
 use broker_policy::external_user::{EVERYONE, group_of_user};
 use broker_policy::{Policy, Record, Role};
-use operator_api::acl::UserSelector;
-use operator_api::latest::{ClusterRef, MqttAcl, MqttAclSpec, MqttUser, Subject};
+use operator_api::acl::{Subject, UserSelector};
+use operator_api::{ClusterRef, MqttAcl, MqttAclSpec, MqttUser};
 
 use super::acl_rules::{is_per_user, role_rules};
 use crate::roles::ordered_roles;

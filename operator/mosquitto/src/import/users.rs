@@ -1,9 +1,8 @@
 //! Converts client records to MqttUsers, and Secrets with their password hashes.
 
 use broker_policy::{Client, ClientIdPattern, Policy};
-use operator_api::SecretKeyRef;
-use operator_api::latest::{ClusterRef, MqttUser, MqttUserSpec};
 use operator_api::user::{Authentication, PasswordAuthentication, Quotas, X509Authentication};
+use operator_api::{ClusterRef, MqttUser, MqttUserSpec, SecretKeyRef};
 use operator_core::policy::{check_client_id, check_group, check_username};
 
 use super::cluster::ANONYMOUS_GROUP;

@@ -1,6 +1,6 @@
 //! Tests exports of clusters that have no exact Mosquitto equivalent.
 
-use operator_api::latest::{MqttCluster, MqttUser};
+use operator_api::{MqttCluster, MqttUser};
 use operator_mosquitto::Difference::{Gap, Wider};
 use operator_mosquitto::{ExportOptions, Manifests, export};
 use serde_json::{Value, from_value, json};

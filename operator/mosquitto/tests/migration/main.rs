@@ -12,7 +12,7 @@ use std::net::IpAddr;
 use broker_mosquitto::ConfSource;
 use broker_policy::{PasswordHash, Policy};
 use operator_api::admit::Admission;
-use operator_api::latest::{MqttAcl, MqttUser};
+use operator_api::{MqttAcl, MqttUser};
 use operator_mosquitto::{
     Difference, Error, Files, ImportOptions, Imported, Manifests, Report, import,
 };

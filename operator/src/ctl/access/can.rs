@@ -3,13 +3,12 @@
 use std::path::PathBuf;
 
 use anyhow::{Result, ensure};
-use broker_admin_api::latest::AccessRequest;
-use broker_admin_api::{AccessAction, AccessDecision, OutsideIdentity, path};
+use broker_admin_api::{AccessAction, AccessDecision, AccessRequest, OutsideIdentity, path};
 use broker_policy::{Because, Explanation};
 use clap::{Args, ValueEnum, value_parser};
 use futures::future::join_all;
 use operator_api::acl::AclRule;
-use operator_api::latest::{MqttAcl, MqttCluster, MqttUser};
+use operator_api::{MqttAcl, MqttCluster, MqttUser};
 use operator_core::cluster::status::short_revision;
 use operator_core::policy::{acl_of_role, rule_of_entry};
 use serde::Serialize;
@@ -179,7 +178,7 @@ fn build_request(args: &CanArgs, user: Option<&MqttUser>) -> Result<AccessReques
     let allowed = user.and_then(|user| user.spec.client_ids.first());
     let ids =
         [args.client_id.as_deref(), allowed.map(|id| id.trim_end_matches('*')), Some(&*username)];
-    let mut request = AccessRequest::from(broker_admin_api::AccessRequest {
+    Ok(AccessRequest {
         client_id: ids
             .into_iter()
             .flatten()
@@ -199,9 +198,9 @@ fn build_request(args: &CanArgs, user: Option<&MqttUser>) -> Result<AccessReques
             .source
             .clone()
             .map(|source| OutsideIdentity { source, groups: args.groups.clone() }),
-    });
-    (request.qos, request.retain) = (args.qos, args.retain);
-    Ok(request)
+        qos: args.qos,
+        retain: args.retain,
+    })
 }
 
 /// The namespace and name of the MqttAcl that has decided.

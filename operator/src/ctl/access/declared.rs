@@ -5,13 +5,12 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use anyhow::{Result, anyhow, bail, ensure};
-use broker_admin_api::latest::AccessRequest;
-use broker_admin_api::{AccessDecision, OutsideIdentity};
+use broker_admin_api::{AccessDecision, AccessRequest, OutsideIdentity};
 use broker_core::engine::EngineConfig;
 use broker_policy::external_user::ExternalUser;
 use broker_policy::{Explanation, Policy};
 use kube::ResourceExt as _;
-use operator_api::latest::{AccessObject as _, MqttAcl, MqttCluster, MqttUser};
+use operator_api::{AccessObject as _, MqttAcl, MqttCluster, MqttUser};
 use operator_core::cluster::configuration::{Placement, render};
 use operator_core::cluster::{ClusterFacts, ValidatedCluster, validate};
 use operator_core::policy::{CompiledPolicy, Compiler, PolicyInput, UserCredential, UserInput};

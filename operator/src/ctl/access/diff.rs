@@ -8,7 +8,7 @@ use broker_admin_api::path;
 use broker_policy::preview::{Affected, Example, Preview, PreviewRequest};
 use futures::future::try_join_all;
 use kube::ResourceExt as _;
-use operator_api::latest::MqttCluster;
+use operator_api::MqttCluster;
 use serde_json::json;
 
 use super::super::broker_connections::{Brokers, readable_error};

@@ -9,7 +9,7 @@ use broker_policy::{Record, RecordKind};
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube::{Resource, ResourceExt as _};
-use operator_api::latest::{AccessObject, MqttAcl, MqttCluster, MqttUser};
+use operator_api::{AccessObject, MqttAcl, MqttCluster, MqttUser};
 use operator_core::policy::{
     CONDITIONS_LEVEL, CompiledPolicy, ProblemReason, Teams, UserCredential,
 };

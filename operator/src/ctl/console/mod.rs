@@ -11,7 +11,7 @@ use anyhow::{Context as _, Result};
 use broker_admin_api::{AdminRole, LinkRequest, LoginLink, path};
 use clap::Args;
 use kube::ResourceExt as _;
-use operator_api::latest::MqttCluster;
+use operator_api::MqttCluster;
 use serde_json::json;
 use tokio::net::TcpListener;
 

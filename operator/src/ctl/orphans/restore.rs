@@ -10,7 +10,7 @@ use futures::StreamExt as _;
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Secret;
 use kube::ResourceExt as _;
-use operator_api::latest::{AccessObject as _, MqttUser};
+use operator_api::{AccessObject as _, MqttUser};
 use operator_core::backup::Identities;
 use operator_core::policy::Teams;
 use operator_core::user::SecretData;

@@ -8,7 +8,7 @@ use k8s_openapi::api::authentication::v1::SelfSubjectReview;
 use k8s_openapi::api::core::v1::Secret;
 use kube::api::{DeleteParams, Patch, PatchParams, PostParams};
 use kube::{Api, ResourceExt as _};
-use operator_api::latest::{MqttCluster, MqttUser};
+use operator_api::{MqttCluster, MqttUser};
 use operator_core::cluster::names::{INSTANCE_LABEL, MANAGER, NAME_LABEL, USER_APP};
 use operator_core::user::SecretData;
 use operator_core::user::credentials::to_api_entries;

@@ -5,7 +5,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result};
 use kube::ResourceExt as _;
 use kube::api::{DeleteParams, Preconditions};
-use operator_api::latest::{AccessObject as _, MqttAcl, MqttUser};
+use operator_api::{AccessObject as _, MqttAcl, MqttUser};
 use operator_core::policy::{SOURCE_ANNOTATION, Teams};
 use tokio::time::{sleep, timeout};
 

@@ -7,7 +7,7 @@ use broker_config::{RuleSpec, SinkSpec};
 use broker_sql::Query;
 use kube::CustomResourceExt;
 use operator_api::admit::Admission;
-use operator_api::latest::{MqttRule, MqttSink};
+use operator_api::{MqttRule, MqttSink};
 use operator_core::kinds::{rule_spec, sink_spec};
 use serde_json::Value;
 

@@ -6,7 +6,7 @@ use anyhow::{Context as _, Result};
 use broker_admin_api::{Inferred, SchemaFormat};
 use clap::value_parser;
 use kube::{Resource as _, ResourceExt as _};
-use operator_api::latest::MqttSchema;
+use operator_api::MqttSchema;
 use serde_json::json;
 
 use super::live::Watch;

@@ -13,7 +13,7 @@ use broker_schema::{PublishHistory, Schemas};
 use broker_sql::{Message, Properties};
 use futures::future::select_all;
 use mqtt_protocol::topic::{covers, matches, validate_filter};
-use operator_api::latest::MqttCluster;
+use operator_api::MqttCluster;
 use serde::Serialize;
 use serde_json::json;
 

@@ -4,7 +4,7 @@ use anyhow::{Result, bail};
 use broker_admin_api::{StreamMessage, StreamPage, StreamQuery, path};
 use clap::value_parser;
 use jiff::Timestamp;
-use operator_api::latest::MqttCluster;
+use operator_api::MqttCluster;
 use serde_json::json;
 
 use super::parse_start_position;

@@ -8,8 +8,7 @@ use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube::api::PostParams;
 use kube::{Resource as _, ResourceExt as _};
-use operator_api::IssuerRef;
-use operator_api::latest::MqttUser;
+use operator_api::{IssuerRef, MqttUser};
 use operator_core::cert_manager::PATIENCE;
 use operator_core::cert_manager::user::{
     RETRY_AFTER, failure, issued_chain, next_poll_time, provider_for_issuer, request_spec,

@@ -2,7 +2,7 @@
 
 use futures::StreamExt as _;
 use k8s_openapi::api::core::v1::ObjectReference;
-use operator_api::latest::MqttCluster;
+use operator_api::MqttCluster;
 use operator_core::events::{EventBudget, StatusEvent};
 use tokio::time::Instant;
 

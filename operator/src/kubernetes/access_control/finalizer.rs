@@ -5,7 +5,7 @@ use std::sync::Arc;
 use futures::StreamExt as _;
 use kube::ResourceExt;
 use kube::api::{Patch, PatchParams};
-use operator_api::latest::MqttUser;
+use operator_api::MqttUser;
 
 use super::super::RawObject;
 use super::super::error::{Error, api_error};

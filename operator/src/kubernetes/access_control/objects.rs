@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use kube::runtime::reflector::ObjectRef;
-use operator_api::latest::{AccessObject as _, MqttAcl, MqttCluster, MqttUser};
+use operator_api::{AccessObject as _, MqttAcl, MqttCluster, MqttUser};
 use operator_core::kinds::Object;
 use operator_core::policy::{Rejected, Teams};
 

@@ -8,7 +8,7 @@ use futures::StreamExt as _;
 use k8s_openapi::api::core::v1::Secret;
 use kube::ResourceExt as _;
 use kube::api::{Patch, PatchParams, PostParams};
-use operator_api::latest::MqttUser;
+use operator_api::MqttUser;
 use operator_core::backup::job::owned;
 use operator_core::cluster::ValidatedCluster;
 use operator_core::cluster::adoption::{is_orphan, is_trusted};

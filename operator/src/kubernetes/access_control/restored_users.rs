@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use operator_api::latest::{MqttCluster, MqttUser};
+use operator_api::{MqttCluster, MqttUser};
 use operator_core::backup::{ExpectedUser, IdentityImport};
 use operator_core::cluster::ValidatedCluster;
 use operator_core::cluster::adoption::awaits_user;

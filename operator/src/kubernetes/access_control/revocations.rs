@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use broker_revocation::{List, Reason, Revocation};
-use operator_api::latest::{AccessObject as _, MqttCluster, MqttUser};
+use operator_api::{AccessObject as _, MqttCluster, MqttUser};
 use operator_core::access_control::Driver;
 use operator_core::user::SecretData;
 

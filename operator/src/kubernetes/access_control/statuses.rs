@@ -10,8 +10,7 @@ use jiff::Timestamp;
 use k8s_openapi::api::core::v1::ObjectReference;
 use kube::api::ObjectMeta;
 use operator_api::kinds::Namespaced;
-use operator_api::latest::{MqttAcl, MqttCluster, MqttUser};
-use operator_api::{MqttAclStatus, MqttUserStatus, each_declared_latest};
+use operator_api::{MqttAcl, MqttAclStatus, MqttCluster, MqttUser, MqttUserStatus, each_declared};
 use operator_core::access_control::Report;
 use operator_core::acl_status;
 use operator_core::events::{StatusView, event_for_change};
@@ -286,8 +285,7 @@ impl Subject for Object {
     }
 
     fn write<'a>(&'a self, scope: &'a Scope, status: &'a (impl Serialize + Sync)) -> Write<'a> {
-        let typed =
-            each_declared_latest!(K => self.downcast::<K>().map(|it| it.write(scope, status)));
+        let typed = each_declared!(K => self.downcast::<K>().map(|it| it.write(scope, status)));
         typed.into_iter().flatten().next().expect("the caches contain only declared kinds")
     }
 }

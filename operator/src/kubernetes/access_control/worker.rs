@@ -4,7 +4,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use operator_api::latest::MqttCluster;
+use operator_api::MqttCluster;
 use operator_core::access_control::{Driver, RetrySchedule};
 use operator_core::backup::placeholder_users;
 use operator_core::cluster::adoption::is_restored;

@@ -2,9 +2,8 @@
 
 use jiff::Timestamp;
 use kube::runtime::reflector::ObjectRef;
-use operator_api::MqttClusterStatus;
 use operator_api::cluster::BackupSource;
-use operator_api::latest::MqttCluster;
+use operator_api::{MqttCluster, MqttClusterStatus};
 use operator_core::backup::job::{JobKind, JobRequest, Progress, account_name};
 use operator_core::backup::restore::{self, Step};
 use operator_core::backup::{ArchiveSelector, Failure};

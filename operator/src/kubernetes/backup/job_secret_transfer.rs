@@ -9,7 +9,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference}
 use kube::api::{Patch, PatchParams};
 use kube::runtime::reflector::ObjectRef;
 use kube::{Api, Client, ResourceExt as _};
-use operator_api::latest::MqttCluster;
+use operator_api::MqttCluster;
 use operator_core::backup::job::{PART_ENTRY, PARTS_MAX, import_secret_name, owned};
 use operator_core::backup::{Failure, IdentityImport, Reason};
 use operator_core::cluster::ValidatedCluster;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use k8s_openapi::api::core::v1::Pod;
 use kube::runtime::reflector::{ObjectRef, Store};
-use operator_api::latest::MqttCluster;
+use operator_api::MqttCluster;
 use operator_core::cluster::names::ADMIN_PORT;
 use operator_core::cluster::{ValidatedCluster, for_access_control};
 use operator_pki::{Authority, SecretData};

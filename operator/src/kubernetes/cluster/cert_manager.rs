@@ -9,7 +9,7 @@ use k8s_openapi::api::core::v1::Secret;
 use kube::ResourceExt as _;
 use kube::api::ListParams;
 use kube::runtime::reflector::ObjectRef;
-use operator_api::latest::MqttCluster;
+use operator_api::MqttCluster;
 use operator_core::cert_manager::cluster::{
     CERTIFICATE_ANNOTATION, Delay, ORDERED_BY_LABEL, Order, explain_pending, required_certificates,
 };

@@ -1,7 +1,6 @@
 //! Builds the console's diagnosis from the caches, and reports orphans. IO.
 
-use operator_api::MqttClusterStatus;
-use operator_api::latest::{AccessObject as _, MqttCluster};
+use operator_api::{AccessObject as _, MqttCluster, MqttClusterStatus};
 use operator_core::diagnosis::{Evidence, Findings};
 use operator_core::rollout::Observed;
 

@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use operator_api::latest::MqttCluster;
+use operator_api::MqttCluster;
 use operator_core::cluster::ProblemReason;
 use operator_core::cluster::{ClusterFacts, Problem, ValidatedCluster};
 use operator_core::cluster::{accepted_spec, default_image, validate};

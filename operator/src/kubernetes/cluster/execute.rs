@@ -3,7 +3,7 @@
 use k8s_openapi::api::core::v1::Pod;
 use kube::Resource as _;
 use kube::runtime::reflector::ObjectRef;
-use operator_api::latest::MqttCluster;
+use operator_api::MqttCluster;
 use operator_core::balance::BalanceInput;
 use operator_core::cluster::storage_class::STORAGE_CLASS_CHANGING;
 use operator_core::membership::Step;

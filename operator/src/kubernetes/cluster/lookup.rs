@@ -7,7 +7,7 @@ use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt;
 use kube::runtime::reflector::ObjectRef;
-use operator_api::latest::{AccessObject as _, MqttCluster};
+use operator_api::{AccessObject as _, MqttCluster};
 use operator_core::cert_manager::cluster::external_ca_secret;
 use operator_core::certificate_expiry::Forecast;
 use operator_core::cluster::load_balancers::hosts_of;

@@ -2,7 +2,7 @@
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube::Resource as _;
-use operator_api::latest::MqttCluster;
+use operator_api::MqttCluster;
 use operator_core::cluster::ClusterNames;
 use operator_core::cluster::adoption::{is_orphan, is_trusted};
 use operator_core::cluster::names::{INSTANCE_LABEL, REPLICAS_MAX};

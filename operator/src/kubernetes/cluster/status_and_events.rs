@@ -3,8 +3,7 @@
 use std::time::Duration;
 
 use jiff::Timestamp;
-use operator_api::latest::MqttCluster;
-use operator_api::{Condition, MqttClusterStatus};
+use operator_api::{Condition, MqttCluster, MqttClusterStatus};
 use operator_core::capacity::QUEUES_FIT;
 use operator_core::certificate_expiry::CERTIFICATES_RENEWED;
 use operator_core::cluster::disk_clock_conditions::new_faults;

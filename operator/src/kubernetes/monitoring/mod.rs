@@ -10,7 +10,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use operator_api::latest::MqttCluster;
+use operator_api::MqttCluster;
 use operator_core::cluster::ValidatedCluster;
 use operator_core::monitoring::{Installed, MonitoringInput, build, dashboard_owner};
 use tokio::time::Instant;

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use broker_policy::Record;
 use jiff::Timestamp;
-use operator_api::latest::{AccessObject as _, MqttAcl, MqttUser};
+use operator_api::{AccessObject as _, MqttAcl, MqttUser};
 use operator_core::access_control::{Driver, Report, RetrySchedule, SyncState};
 use operator_core::backup::placeholder_users;
 use operator_core::cluster::ValidatedCluster;

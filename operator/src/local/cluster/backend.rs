@@ -5,8 +5,7 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use operator_api::MqttClusterStatus;
-use operator_api::latest::MqttCluster;
+use operator_api::{MqttCluster, MqttClusterStatus};
 use operator_core::cluster::ValidatedCluster;
 use operator_pki::{PkiError, SecretData};
 use parking_lot::Mutex;

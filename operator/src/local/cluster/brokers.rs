@@ -3,8 +3,7 @@
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use broker_admin_api::Role;
-use broker_admin_api::latest::BrokerStatus;
+use broker_admin_api::{BrokerStatus, Role};
 use broker_backoff::Backoff;
 use futures::future::join_all;
 use jiff::Timestamp;

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use operator_api::latest::{AccessObject as _, MqttUser};
+use operator_api::{AccessObject as _, MqttUser};
 use operator_core::certificate_expiry::Forecast;
 use operator_core::cluster::ValidatedCluster;
 use operator_core::rollout::Observed;

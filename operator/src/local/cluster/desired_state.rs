@@ -5,8 +5,9 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
-use operator_api::latest::{MqttAcl, MqttCluster, MqttUser};
-use operator_api::{MqttAclStatus, MqttBackup, MqttClusterStatus, MqttUserStatus};
+use operator_api::{
+    MqttAcl, MqttAclStatus, MqttBackup, MqttCluster, MqttClusterStatus, MqttUser, MqttUserStatus,
+};
 use operator_core::kinds::ConfigMapData;
 use operator_core::user::SecretData;
 

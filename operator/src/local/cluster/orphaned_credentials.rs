@@ -4,7 +4,7 @@ use std::collections::HashSet;
 
 use broker_revocation::Reason;
 use jiff::Timestamp;
-use operator_api::latest::{AccessObject as _, MqttUser};
+use operator_api::{AccessObject as _, MqttUser};
 use operator_core::cluster::ValidatedCluster;
 use operator_core::user::orphaned::{self, Orphan, Step};
 

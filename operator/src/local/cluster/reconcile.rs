@@ -3,8 +3,8 @@
 use std::time::{Duration, Instant};
 
 use kube::ResourceExt as _;
+use operator_api::AccessObject as _;
 use operator_api::cluster::AuthenticationMethod;
-use operator_api::latest::AccessObject as _;
 use operator_core::balance::BalanceInput;
 use operator_core::cluster::{
     ClusterFacts, Problem, ProblemReason, ValidatedCluster, has_console, validate,

@@ -5,9 +5,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use kube::ResourceExt as _;
-use operator_api::MqttClusterStatus;
 use operator_api::cluster::BackupSource;
-use operator_api::latest::AccessObject as _;
+use operator_api::{AccessObject as _, MqttClusterStatus};
 use operator_core::backup::restore::{self, Step};
 use operator_core::backup::{Failure, IdentityImport};
 use operator_core::cluster::ValidatedCluster;

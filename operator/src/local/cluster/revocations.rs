@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use broker_revocation::{List, Reason, Revocation};
-use operator_api::latest::{AccessObject as _, MqttUser};
+use operator_api::{AccessObject as _, MqttUser};
 
 use super::super::state_directory::write_private;
 use super::{ClusterTask, now};

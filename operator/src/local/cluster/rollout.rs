@@ -1,7 +1,7 @@
 //! Rolling updates in local mode. There is one broker binary, so only settings can be rolled back.
 //! IO: saves the record.
 
-use operator_api::latest::MqttCluster;
+use operator_api::MqttCluster;
 use operator_core::cluster::ValidatedCluster;
 use operator_core::rollout::{
     Decision, HaltReason, History, NextStep, Observed, OtherClusters, RolloutInput, RolloutTarget,

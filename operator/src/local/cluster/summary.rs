@@ -5,8 +5,8 @@ use std::fmt::Write as _;
 
 use broker_policy::{Action, Policy};
 use operator_api::acl::{Effect, RuleAction};
-use operator_api::cluster::AuthenticationMethod;
-use operator_api::latest::{AccessObject as _, Listener, MqttUser};
+use operator_api::cluster::{AuthenticationMethod, Listener};
+use operator_api::{AccessObject as _, MqttUser};
 use operator_core::cluster::{ClusterNames, ValidatedCluster};
 use operator_core::policy::CompiledPolicy;
 use url::Url;

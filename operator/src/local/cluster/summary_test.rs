@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Instant;
 
-use operator_api::latest::{MqttAcl, MqttCluster, MqttUser};
+use operator_api::{MqttAcl, MqttCluster, MqttUser};
 use operator_core::cluster::{ClusterFacts, ValidatedCluster, validate};
 use operator_core::policy::{CompiledPolicy, PolicyInput, UserCredential, UserInput, compile};
 use serde_json::{Value, json};

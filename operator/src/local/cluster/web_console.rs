@@ -1,8 +1,7 @@
 //! Web console support in local mode: login links and diagnosis reports. IO.
 
 use broker_admin_api::{LinkRequest, LoginLink, path};
-use operator_api::MqttBackup;
-use operator_api::latest::AccessObject as _;
+use operator_api::{AccessObject as _, MqttBackup};
 use operator_core::diagnosis::{Evidence, Findings};
 
 use super::super::backup_request_files::identity;

@@ -88,8 +88,7 @@ pub(crate) fn format_duration(seconds: u64) -> String {
 
 #[cfg(test)]
 mod tests {
-    use operator_api::crd;
-    use operator_api::latest::MqttUser;
+    use operator_api::{MqttUser, crd};
     use serde_json::json;
 
     use super::*;

@@ -4,8 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, Time};
-use operator_api::latest::{AccessObject as _, MqttAcl, MqttCluster, MqttUser};
-use operator_api::{MqttBackup, kinds as api};
+use operator_api::{AccessObject as _, MqttAcl, MqttBackup, MqttCluster, MqttUser, kinds as api};
 use operator_core::kinds::{ConfigMapData, DECLARED, Object};
 use operator_core::user::SecretData;
 use serde_json::{Value, from_value};

@@ -7,8 +7,7 @@ use std::time::Duration;
 use broker_revocation::{IssuerId, List, Reason, Revocation};
 use jiff::Timestamp;
 use operator_api::cluster::Crl;
-use operator_api::latest::{AccessObject as _, MqttUser};
-use operator_api::measure;
+use operator_api::{AccessObject as _, MqttUser, measure};
 use operator_pki::{Authority, CrlEntry, Crls, ensure_crls};
 
 use super::{Follower, MergeSchedule};

@@ -4,8 +4,8 @@ use std::cmp::Reverse;
 
 use broker_revocation::{KeyId, List, Reason, Revocation};
 use jiff::Timestamp;
-use operator_api::latest::{AccessObject as _, MqttUser};
 use operator_api::user::CertificateReport;
+use operator_api::{AccessObject as _, MqttUser};
 use operator_core::user::SecretData;
 use rustls_pki_types::CertificateDer;
 use rustls_pki_types::pem::PemObject as _;

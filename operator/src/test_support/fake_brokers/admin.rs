@@ -1,10 +1,10 @@
 //! The admin API of the fake brokers.
 
-use broker_admin_api::latest::BrokerStatus;
 use broker_admin_api::{
-    AddLearnerRequest, BootstrapRequest, DemoteRequest, DiagnosisReport, DrainRequest, DrainStatus,
-    ErrorBody, MembershipChanged, MoveRequest, MoveStatus, PolicyChangeApplied, PromoteRequest,
-    Reason, RemoveRequest, RightsKind, RightsName, RightsRecord, TransferAccepted, TransferRequest,
+    AddLearnerRequest, BootstrapRequest, BrokerStatus, DemoteRequest, DiagnosisReport,
+    DrainRequest, DrainStatus, ErrorBody, MembershipChanged, MoveRequest, MoveStatus,
+    PolicyChangeApplied, PromoteRequest, Reason, RemoveRequest, RightsKind, RightsName,
+    RightsRecord, TransferAccepted, TransferRequest,
 };
 use broker_policy::records::{Owner, Ownership};
 use broker_policy::{BucketIndex, BucketKeys, PolicyChange, PolicyDigests, Record, RecordKey};

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use broker_admin_api::latest::BrokerStatus;
 use broker_admin_api::{
-    BrokerState, CertificateStatus, DrainStatus, IntegrationStatus, Member, MembershipChanged,
-    MoveStatus, NodeId, PeerLink, PolicyCounts, PolicyStatus, RaftStatus, Role,
+    BrokerHealth, BrokerState, BrokerStatus, CertificateStatus, DrainStatus, IntegrationStatus,
+    Member, MembershipChanged, MoveStatus, NodeId, PeerLink, PolicyCounts, PolicyStatus,
+    RaftStatus, Role,
 };
 use broker_policy::records::{Digest, Provenance};
 use broker_policy::{Record, RecordKey, RecordSet};
@@ -121,7 +121,7 @@ impl State {
         if is_leader {
             members.iter_mut().for_each(|member| member.matched_index = Some(self.log_index));
         }
-        Some(BrokerStatus::from(broker_admin_api::BrokerStatus {
+        Some(BrokerStatus {
             name: name.to_owned(),
             node_id: broker.node_id,
             cluster_id: self.cluster_id.clone(),
@@ -152,7 +152,11 @@ impl State {
             failing_sources: Default::default(),
             unstable_links: Vec::new(),
             integrations: broker.enforced.records().filter_map(|one| self.running(one)).collect(),
-        }))
+            health: BrokerHealth::default(),
+            orphans: Vec::new(),
+            near_limits: Vec::new(),
+            dormant_subscriptions: None,
+        })
     }
 
     fn running(&self, record: &Record) -> Option<IntegrationStatus> {

@@ -1,7 +1,6 @@
 //! Explains ACL decisions from an engine's configuration alone, so it also works without a broker.
 
-use broker_admin_api::AccessAction;
-use broker_admin_api::latest::AccessRequest;
+use broker_admin_api::{AccessAction, AccessRequest};
 use broker_config::stream_address::{Start, StreamAddress};
 use broker_policy::record::{Flags, flags_matching};
 use broker_policy::{Action, Authorizer, Because, Explanation};

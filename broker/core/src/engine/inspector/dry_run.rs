@@ -1,6 +1,6 @@
 //! Dry runs of message admission, without a connection.
 
-use broker_admin_api::latest::AccessRequest;
+use broker_admin_api::AccessRequest;
 use broker_config::stream_address::AddressError;
 use broker_policy::realm::login_name;
 use broker_policy::record::flags;

@@ -4,8 +4,7 @@ use std::iter::once;
 
 use k8s_openapi::api::core::v1::{Service, ServicePort, ServiceSpec};
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
-use operator_api::cluster::Protocol;
-use operator_api::latest::Listener;
+use operator_api::cluster::{Listener, Protocol};
 
 use super::metadata;
 use crate::cluster::names::{ADMIN_PORT, PEER_PORT};

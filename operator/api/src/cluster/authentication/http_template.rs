@@ -15,7 +15,6 @@ use crate::schema;
      "message": "set body or bodySecretRef, not both"},
 ]))]
 #[serde(rename_all = "camelCase")]
-#[non_exhaustive]
 pub struct HttpTemplate {
     /// The request method.
     #[serde(default)]
@@ -56,7 +55,6 @@ pub enum TemplateMethod {
 /// A web service that authorises publishes and subscriptions.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq, Eq)]
 #[serde(rename_all = "camelCase")]
-#[non_exhaustive]
 pub struct HttpAuthorization {
     /// The request.
     pub request: HttpTemplate,

@@ -21,7 +21,6 @@ use crate::schema;
      "message": "loadBalancerSourceRanges needs service.type LoadBalancer"},
 ]))]
 #[serde(rename_all = "camelCase")]
-#[non_exhaustive]
 pub struct ListenerService {
     /// The Service's type.
     #[serde(default, rename = "type")]
@@ -103,7 +102,6 @@ pub enum IpFamily {
      "message": "proxy has no effect: set protocol: true or forwardedHeader"},
 ]))]
 #[serde(rename_all = "camelCase")]
-#[non_exhaustive]
 pub struct Proxy {
     /// Addresses or CIDRs of the proxies. Other peers are direct clients.
     #[schemars(schema_with = "schema::networks")]
@@ -132,7 +130,6 @@ pub enum ForwardedHeader {
 /// A Gateway API Gateway, to which the operator attaches a route.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq, Eq)]
 #[serde(rename_all = "camelCase")]
-#[non_exhaustive]
 pub struct GatewayRef {
     /// The name of the Gateway.
     #[schemars(schema_with = "schema::name")]

@@ -7,12 +7,11 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
+use super::authentication::IdentitySource;
 use super::{
-    AllowedNamespace, Console, Enrolment, IdentitySource, Listener, ServiceAccounts, Sessions,
-};
-use crate::cluster::{
-    Discovery, Durability, DurabilityRule, FoundedFrom, Image, Monitoring, MqttClusterStatus,
-    PartitionPolicy, PolicySettings, Resources, Retained, Rollout, Storage, Tls, VOTERS_DEFAULT,
+    AllowedNamespace, Console, Discovery, Durability, DurabilityRule, Enrolment, FoundedFrom,
+    Image, Listener, Monitoring, MqttClusterStatus, PartitionPolicy, PolicySettings, Resources,
+    Retained, Rollout, ServiceAccounts, Sessions, Storage, Tls, VOTERS_DEFAULT,
 };
 use crate::schema;
 
@@ -81,7 +80,6 @@ use crate::schema;
      "message": "allowedNamespaces needs policy.defaultAccess.publish and subscribe to be Deny: otherwise every namespace could use every topic"},
 ]))]
 #[serde(rename_all = "camelCase")]
-#[non_exhaustive]
 pub struct MqttClusterSpec {
     /// The broker version. Changing it starts a rolling update.
     #[schemars(schema_with = "schema::version")]
@@ -213,7 +211,6 @@ pub struct MqttClusterSpec {
 /// Additional metadata of Jobs and their pods.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq, Eq)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct JobMetadata {
     /// Labels. The operator's own take precedence.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
