@@ -21,8 +21,7 @@ summary=$(
 while read -r page; do
 	[[ $summary != *"($page)"* ]] || continue
 	case $page in
-	docs/*/*) echo "add $page to docs/README.md" >&2; exit 1 ;;
-	docs/*) ;; # A redirect for a path in a released message.
+	docs/*) echo "add $page to docs/README.md" >&2; exit 1 ;;
 	*) summary+=$'\n'"- [$(title "$page")]($page)" ;;
 	esac
 done < <(find -- * -name '*.md' | sort)
