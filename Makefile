@@ -28,7 +28,7 @@ ifneq ($(NODE_VERSION),)
 export DUNLIN_NODE := $(NODE_VERSION)
 endif
 # The user-facing binaries.
-PROGRAMS := --bin mqtt-broker --bin mqtt-operator --bin kubectl-mqtt
+PROGRAMS := --bin mqtt-broker --bin mqtt-operator
 # An unoptimised build that shares every crate with `make test`.
 DEV_BUILD := $(CARGO) build --workspace --example test-features
 CONSOLE := broker/console
@@ -43,17 +43,22 @@ OLDER   := ad1a8324 0f1eac11
 # The parts of `make verify`.
 CHECKS := $(addprefix check-,format clippy sdk console without-drivers rustdoc tree compatibility licences charts workflows go)
 
-.PHONY: $(CHECKS) check-advisories help build build-quick run kind-up kind-down example-fleet example-pipeline example-bridge example-schemas example-extension example-stream example-migration test test-full test-console screenshot test-tools test-previous test-confined test-long sim model chaos soak fuzz e2e e2e-pki bench bench-instructions bench-micro verify fix docs crds images push images-multiarch push-multiarch arm-test chart bundle deb install-test clean
+.PHONY: $(CHECKS) check-advisories help build build-tools build-quick run kind-up kind-down example-fleet example-pipeline example-bridge example-schemas example-extension example-stream example-migration test test-full test-console screenshot test-tools test-previous test-confined test-long sim model chaos soak fuzz e2e e2e-pki bench bench-instructions bench-micro verify fix docs crds images push images-multiarch push-multiarch arm-test chart bundle deb install-test clean
 
 help: ## list the targets
 	@sed -n 's/^\([a-z0-9-]*\):.*## \(.*\)/  make \1\t\2/p' $(MAKEFILE_LIST) | expand -t 25
 
-build: ## build the release binaries, including the test and benchmark tools
-	$(CARGO) build --workspace --release $(PROGRAMS) --bin mqtt-broker-fleet --bin mqtt-bench --bin broker-sim --bin dunlin-e2e
+build: ## build the optimised broker, operator and plugin into target/release
+	$(CARGO) build --workspace --release $(PROGRAMS)
+	@ln -sf mqtt-operator $(TARGET)/release/kubectl-mqtt
+
+build-tools: build ## build the optimised benchmark and test tools into target/release
+	$(CARGO) build --workspace --release --bin mqtt-broker-fleet --bin mqtt-bench --bin broker-sim --bin dunlin-e2e
 
 build-quick: ## build the unoptimised broker, operator and plugin into target/quick
 	$(DEV_BUILD) $(PROGRAMS)
 	@mkdir -p $(TARGET)/quick && ln -f $(addprefix $(TARGET)/debug/,$(filter-out --bin,$(PROGRAMS))) $(TARGET)/quick/
+	@ln -sf mqtt-operator $(TARGET)/quick/kubectl-mqtt
 
 run: build-quick ## run a local three-broker cluster from examples/quickstart, until Ctrl-C
 	$(TARGET)/quick/mqtt-operator local up -f examples/quickstart/
@@ -144,7 +149,7 @@ e2e-pki: ## run the cert-manager scenario on kind; E2E_ADDONS=COMMAND must insta
 install-test: ## install the binaries from the last commit, and run a cluster with them
 	./e2e/install/git.sh
 
-bench: build ## run the benchmarks: CPU per message compared with Mosquitto, cluster overhead, failover, ACL propagation
+bench: build-tools ## run the benchmarks: CPU per message compared with Mosquitto, cluster overhead, failover, ACL propagation
 	./e2e/bench.sh
 
 bench-instructions: ## compare instructions per message and connection with the previous version (BESIDE=commit)

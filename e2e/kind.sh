@@ -7,7 +7,7 @@
 #   E2E_SMOKE=1       run only the smoke scenarios, without the tests of e2e/install
 #   E2E_EDITS=100     how many edits of a rule are timed
 #   BINARIES=DIR      prebuilt binaries to use instead of the release build
-#   E2E_OPERATOR=PATH a prebuilt mqtt-operator, with kubectl-mqtt in the same directory
+#   E2E_OPERATOR=PATH a prebuilt mqtt-operator
 #   E2E_ADDONS=CMD    installs the Prometheus operator or its CRDs, or what `make e2e-pki` needs; it gets the kind cluster's name as its last argument
 set -euo pipefail
 cd "$(dirname "$0")/.."
@@ -29,10 +29,12 @@ prefix=ghcr.io/dunlin # the names in the manifests and the chart; nothing is pus
 
 echo "== building $version and $next"
 programs=(--bin mqtt-broker --bin dunlin-e2e)
-[ -n "${E2E_OPERATOR:-}" ] || programs+=(--bin mqtt-operator --bin kubectl-mqtt)
+[ -n "${E2E_OPERATOR:-}" ] || programs+=(--bin mqtt-operator)
 binaries=${BINARIES:-$target/release}
 operator=${E2E_OPERATOR:-$binaries/mqtt-operator}
 [ -n "${BINARIES:-}" ] || "$cargo" build --workspace --release "${programs[@]}"
+mkdir -p "$target/e2e-bin" && ln -sf "$(realpath "$operator")" "$target/e2e-bin/kubectl-mqtt"
+PATH=$target/e2e-bin:$PATH
 built=()
 image() { ./images/build.sh "$1" "$prefix/$2"; built+=("$prefix/$2"); }
 make --no-print-directory chart
@@ -66,5 +68,4 @@ else
 fi
 kind load docker-image --name "$cluster" "${built[@]}"
 
-PATH=$(cd "$(dirname "$operator")" && pwd):$PATH
 "$binaries/dunlin-e2e" kind --chart "$chart" --version "$version" --next-version "$next" --broken-version "$broken" --edits "${E2E_EDITS:-100}" --only "${E2E_ONLY:-}" $smoke

@@ -23,11 +23,14 @@ if [ ! -d "$programs" ]; then
 	echo "== building the binaries of $commit" >&2
 	# Today's profile builds faster, and shares the libraries whose version has not changed.
 	sed -n '/^\[profile\.dev\]/,/^$/p' Cargo.toml >"$tree/profile.toml"
+	# From 0.5.0, the plugin is the operator under another name.
+	plugin=(); [ ! -e "$tree/operator/src/kubectl_mqtt.rs" ] || plugin=(--bin kubectl-mqtt)
 	# No test opens the old console.
 	mkdir "$tree/page" && touch "$tree/page/index.html"
 	DUNLIN_CONSOLE_DIR=$tree/page CARGO_INCREMENTAL=0 \
-		build_tree debug "$programs" --config profile.toml --bin mqtt-broker --bin mqtt-operator --bin kubectl-mqtt
+		build_tree debug "$programs" --config profile.toml --bin mqtt-broker --bin mqtt-operator "${plugin[@]}"
 fi
+[ -e "$programs/kubectl-mqtt" ] || ln -s mqtt-operator "$programs/kubectl-mqtt"
 if [ ! -f "$programs/frames.wasm" ] && [ -d "$tree/examples/extension" ] && [ -d "$(rustc --print target-libdir --target $wasm)" ]; then
 	RUSTC_WORKSPACE_WRAPPER= "$cargo" build --quiet --locked --release --target $wasm \
 		--manifest-path "$tree/examples/extension/Cargo.toml" --target-dir "$tree/target" >&2

@@ -17,7 +17,7 @@ bundle=$work/$name
 umask 022
 mkdir -p "$bundle"/{bin,sbom} "$output"
 
-install -m 755 "$binaries/kubectl-mqtt" "$bundle/bin/"
+install -m 755 "$binaries/mqtt-operator" "$bundle/bin/kubectl-mqtt"
 images=()
 for package in broker operator; do
 	images/sbom.sh $package "$version" "$machine-unknown-linux-gnu" "$binaries/mqtt-$package" >"$bundle/sbom/mqtt-$package.cdx.json"

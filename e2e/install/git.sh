@@ -11,6 +11,7 @@ command -v mosquitto_pub >/dev/null || { echo "make install-test needs mosquitto
 "${CARGO:-cargo}" clean --quiet --workspace --profile quick --target-dir "$target/installed/build"
 "${CARGO:-cargo}" install --quiet --force --locked --profile quick --root "$target/installed" --target-dir "$target/installed/build" \
 	--git "file://$PWD" --rev "$(git rev-parse HEAD)" operator broker
+ln -sf mqtt-operator "$target/installed/bin/kubectl-mqtt"
 export PATH=$target/installed/bin:$PATH
 
 work=$(mktemp -d)
@@ -23,5 +24,6 @@ mqtt-operator local status --wait 60s >/dev/null
 
 bash -c "$(grep -om1 'mosquitto_pub .*' printed) -q 1 --retain"
 expect "the installed programs carry a message" 1 "$(bash -c "$(grep -om1 'mosquitto_sub .*' printed) -C 1 -W 20" | wc -l)"
+kubectl-mqtt status >/dev/null
 expect "an image names the broker's version" "mqtt-broker 9.9.9" "$(DUNLIN_VERSION=9.9.9 mqtt-broker --version)"
 mqtt-operator local down >/dev/null

@@ -2,7 +2,7 @@
 //!
 //! The operator runs in this process with brokers in memory. While the users are made an old one is suspended and let in
 //! again. Prints how long that took to be applied, the time until all are Ready, the writes and this process' memory.
-//! Then prunes the users, applies them again, and restores their passwords with the `kubectl-mqtt` of the same build.
+//! Then prunes the users, applies them again, and restores their passwords with the plugin of the same build.
 
 #![expect(clippy::print_stdout, reason = "its output is the figures")]
 
@@ -129,9 +129,14 @@ async fn prune_and_restore(
     for_each_device(count, |name| create_user(users, name)).await?;
     report("all are applied again");
     let mut plugin = tokio::process::Command::new(
-        std::env::current_exe()?.with_file_name("").join("../kubectl-mqtt"),
+        std::env::current_exe()?.with_file_name("").join("../mqtt-operator"),
     );
-    plugin.args(plugin_args).args(["orphans", "restore", "--user-namespace", plugin_args[3]]);
+    plugin.arg0("kubectl-mqtt").args(plugin_args).args([
+        "orphans",
+        "restore",
+        "--user-namespace",
+        plugin_args[3],
+    ]);
     let output = plugin.output().await?;
     let text = String::from_utf8([output.stdout, output.stderr].concat())?;
     anyhow::ensure!(output.status.success(), "{text}");

@@ -1,6 +1,8 @@
 //! The `mqtt-operator` entry point: parses arguments, sets up logging and runs the subcommand.
+//! Under a name that starts with `kubectl`, such as `kubectl-mqtt`, the program is the plugin.
 
 use std::io::{ErrorKind, Write as _};
+use std::path::Path;
 use std::process::ExitCode;
 
 use clap::Parser;
@@ -9,9 +11,12 @@ use operator::logging::{self, LogFormat};
 use operator::{kubernetes, local};
 
 fn main() -> ExitCode {
-    let args = Args::parse();
     // Cannot fail: this is the first call to install the process-wide provider.
     let _ = (*broker_certificates::provider()).clone().install_default();
+    if is_plugin() {
+        return operator::ctl::plugin_main();
+    }
+    let args = Args::parse();
     let outcome = match args.command {
         Command::Run(run) => {
             let filter = args.log.as_deref().unwrap_or("info");
@@ -45,6 +50,11 @@ fn main() -> ExitCode {
         let _ = writeln!(std::io::stderr(), "error: {error:#}");
         ExitCode::FAILURE
     })
+}
+
+fn is_plugin() -> bool {
+    let program = std::env::args_os().next().unwrap_or_default();
+    Path::new(&program).file_name().is_some_and(|it| it.as_encoded_bytes().starts_with(b"kubectl"))
 }
 
 fn print_crds() -> anyhow::Result<()> {

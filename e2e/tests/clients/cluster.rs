@@ -24,6 +24,13 @@ pub(crate) fn binaries() -> PathBuf {
     Path::new(env!("CARGO_BIN_EXE_dunlin-e2e")).parent().expect("target directory").to_owned()
 }
 
+/// Installs `kubectl-mqtt` in a directory, as a link to the operator.
+pub(crate) fn plugin_in(directory: &Path) -> Result<PathBuf> {
+    let link = directory.join("kubectl-mqtt");
+    std::os::unix::fs::symlink(binaries().join("mqtt-operator"), &link)?;
+    Ok(link)
+}
+
 pub(crate) fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("repository").to_owned()
 }

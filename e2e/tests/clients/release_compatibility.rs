@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 use test_kit::{DEADLINE, within};
 use test_servers::manifest;
 
-use crate::cluster::{binaries, quickstart, ready_in};
+use crate::cluster::{plugin_in, quickstart, ready_in};
 use crate::rumqttc_checks::{Users, telemetry};
 use crate::rumqttc_client::Version;
 
@@ -124,10 +124,11 @@ fn the_previous_plugin_and_extension_module_work_with_todays_cluster() -> Result
             Ok(())
         })?;
     }
+    let current = plugin_in(directory.path())?;
     for line in JSON_COMMANDS {
-        let [old, new] = [plugin.clone(), binaries().join("kubectl-mqtt")];
         within(DEADLINE).until(line, || -> Result<()> {
-            let (old, new) = (interface(&old, line, &up.state)?, interface(&new, line, &up.state)?);
+            let old = interface(&plugin, line, &up.state)?;
+            let new = interface(&current, line, &up.state)?;
             ensure!(old.is_subset(&new), "{:?} changed", Vec::from_iter(old.difference(&new)));
             Ok(())
         })?;

@@ -75,8 +75,6 @@ pub fn main(args: &CtlArgs) -> ExitCode {
 
 /// Runs `kubectl-mqtt` with the arguments of this process.
 pub fn plugin_main() -> ExitCode {
-    // The whole process uses one provider, and this is the first call.
-    let _ = (*broker_certificates::provider()).clone().install_default();
     match completion::requested_words() {
         Some(words) => run_to_exit_code(completion::print_candidates(&words)),
         None => run_to_exit_code(run(&PluginArgs::parse().ctl, Program::Plugin)),

@@ -26,8 +26,8 @@ async fn ready(test: &str) -> Option<(World, Running)> {
 
 /// Runs `kubectl mqtt orphans`, and returns its output.
 async fn orphans(world: &World, line: &str) -> String {
-    let mut command = tokio::process::Command::new(env!("CARGO_BIN_EXE_kubectl-mqtt"));
-    command.arg("--kubeconfig").arg(test_kit::kubeconfig().unwrap());
+    let mut command = tokio::process::Command::new(env!("CARGO_BIN_EXE_mqtt-operator"));
+    command.arg0("kubectl-mqtt").arg("--kubeconfig").arg(test_kit::kubeconfig().unwrap());
     command.args(["-n", &world.namespace, "orphans"]).args(line.split(' '));
     let output = command.output().await.unwrap();
     test_kit::printed(&output)

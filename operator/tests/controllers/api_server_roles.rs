@@ -41,7 +41,8 @@ fn kubeconfig(group: &str) -> Kubeconfig {
 async fn whoami(world: &World, group: &str) -> String {
     let file = tempfile::NamedTempFile::new().expect("file");
     serde_yaml::to_writer(&file, &kubeconfig(group)).expect("written");
-    let mut plugin = tokio::process::Command::new(env!("CARGO_BIN_EXE_kubectl-mqtt"));
+    let mut plugin = tokio::process::Command::new(env!("CARGO_BIN_EXE_mqtt-operator"));
+    plugin.arg0("kubectl-mqtt");
     plugin.args(["whoami", "-n", &world.namespace, "--kubeconfig"]).arg(file.path());
     String::from_utf8_lossy(&plugin.output().await.expect("ran").stderr).into_owned()
 }

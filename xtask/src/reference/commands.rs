@@ -1,5 +1,6 @@
 //! Collects the `--help` output of every command. IO.
 
+use std::os::unix::process::CommandExt as _;
 use std::path::Path;
 use std::process::Command;
 
@@ -16,9 +17,9 @@ pub(super) fn all(dir: &Path) -> Result<String> {
 
 /// The output of a binary in this directory. The first of `words` is its name.
 pub(super) fn printed(dir: &Path, words: &[&str]) -> Result<String> {
-    let program = dir.join(words[0]);
+    let program = dir.join(words[0].replace("kubectl-mqtt", "mqtt-operator"));
     // The help shows the values of variables.
-    let output = Command::new(&program).args(&words[1..]).env_clear().output();
+    let output = Command::new(&program).arg0(words[0]).args(&words[1..]).env_clear().output();
     let output =
         output.with_context(|| format!("cannot run {}: build it first", program.display()))?;
     ensure!(output.status.success(), "{} failed", words.join(" "));

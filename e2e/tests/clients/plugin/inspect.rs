@@ -5,7 +5,7 @@ use base64::Engine as _;
 use e2e::subprocess::run;
 
 use super::check;
-use crate::cluster::binaries;
+use crate::cluster::plugin_in;
 
 #[test]
 fn the_status_and_why_commands_describe_a_healthy_cluster() -> Result<()> {
@@ -97,7 +97,7 @@ fn a_report_holds_no_secret_of_the_cluster() -> Result<()> {
 fn kubectl_gets_commands_flags_and_names_completed() -> Result<()> {
     check(async |ctl, up| {
         let link = ctl.dir().join("kubectl_complete-mqtt");
-        std::os::unix::fs::symlink(binaries().join("kubectl-mqtt"), &link)?;
+        std::os::unix::fs::symlink(plugin_in(ctl.dir())?, &link)?;
         let state = format!("--state={}", up.state.display());
         for (line, expected) in [
             ("d", "diff devices disconnect drain dead-letters :4"),
@@ -116,11 +116,11 @@ fn kubectl_gets_commands_flags_and_names_completed() -> Result<()> {
             ensure!(words.join(" ") == expected, "{line}: {printed}");
         }
         let script = ctl.says("completion kubectl", 0, &[])?;
-        let script = format!("PATH={}\n{script}", binaries().display());
+        let script = format!("PATH={}\n{script}", ctl.dir().display());
         ensure!(run("sh", &["-c", &script, "sh", "sta"])?.starts_with("status\t"));
         for shell in ["bash", "zsh", "fish"] {
             ctl.says(&format!("completion {shell}"), 0, &["by-queue"])?;
-            let plugin = binaries().join("kubectl-mqtt");
+            let plugin = ctl.dir().join("kubectl-mqtt");
             ensure!(run(&plugin.to_string_lossy(), &["completion", shell])?.contains("by-queue"));
         }
         Ok(())
