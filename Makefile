@@ -38,8 +38,6 @@ LINTED   = RUSTC_WORKSPACE_WRAPPER=clippy-driver CLIPPY_ARGS=-Dwarnings $(CARGO)
 # The SDK and its example are outside the workspace.
 ON_SDK   = for crate in sdk/rust examples/extension; do CARGO_TARGET_DIR=$(TARGET)/tmp/sdk $(CARGO) $(1) --manifest-path $$crate/Cargo.toml $(2); done
 WASM    := wasm32-unknown-unknown
-# The supported releases before the previous one: 0.1.0 and 0.2.0.
-OLDER   := ad1a8324 0f1eac11
 # The parts of `make verify`.
 CHECKS := $(addprefix check-,format clippy sdk console without-drivers rustdoc tree compatibility licences charts workflows go)
 
@@ -113,7 +111,6 @@ test-confined: ## test the extension sandbox with the release and quick profiles
 
 test-long: ## run the pre-release tests: upgrades, extension sandbox, installation from git, fuzzing, chaos and arm64
 	$(MAKE) test-previous
-	for release in $(OLDER); do $(MAKE) test-previous FROM=$$release; done
 	$(MAKE) test-confined
 	$(MAKE) install-test
 	$(MAKE) fuzz

@@ -24,8 +24,8 @@ mod tidy;
 enum Task {
     /// Lists the breaking changes since the previous release. Run it with `make check-compatibility`.
     Compatibility {
-        /// The directory that xtask/compatibility.sh has prepared.
-        work: PathBuf,
+        /// The source tree of that release.
+        release: PathBuf,
     },
     /// Checks that docs/reference/conformance.md lists a module and a test for every normative MQTT
     /// statement.
@@ -48,7 +48,7 @@ enum Task {
 
 fn main() -> anyhow::Result<()> {
     match Task::parse() {
-        Task::Compatibility { work } => compatibility::run(&root()?, &work),
+        Task::Compatibility { release } => compatibility::run(&root()?, &release),
         Task::Conformance => conformance::run(&root()?),
         Task::Crds { check } => crds::run(&root()?, check),
         Task::Reference { check } => reference::run(&root()?, check),

@@ -30,7 +30,7 @@ fn start(directory: &Path, version: &str, module: Option<&Path>) -> Result<Local
 
 #[test]
 fn manifests_that_name_a_released_version_run() -> Result<()> {
-    for version in ["0.1.0", "0.2.0", "0.3.0"] {
+    for version in ["0.1.0", "0.2.0", "0.3.0", "0.4.0"] {
         let directory = tempfile::tempdir()?;
         let up = start(directory.path(), version, None)?;
         assert_eq!(up.get("mqttcluster", "fleet")?["status"]["version"], env!("CARGO_PKG_VERSION"));
@@ -89,8 +89,8 @@ const COMMANDS: &[(&str, &str)] = &[
     ("drain fleet-0 --force", ""),
 ];
 
-/// The same for extensions, streams and schemas, which 0.1.0 lacks.
-const COMMANDS_SINCE_0_2: &[(&str, &str)] = &[
+/// The same for the commands that need the extension's module.
+const EXTENSION_COMMANDS: &[(&str, &str)] = &[
     ("publish -u pump-17 --retain fleet/pump-17/telemetry/raw --file DIR/frame", ""),
     ("subscribe -u control-room -C 1 --timeout 60s fleet/#", r#"{"celsius":21.5,"#),
     ("publish -u pump-17 fleet/pump-17/telemetry/text cold", ""),
@@ -107,9 +107,8 @@ const COMMANDS_SINCE_0_2: &[(&str, &str)] = &[
 #[test]
 fn the_previous_plugin_and_extension_module_work_with_todays_cluster() -> Result<()> {
     let Some(plugin) = test_kit::previous("kubectl-mqtt") else { return Ok(()) };
-    let is_oldest = run(&plugin.to_string_lossy(), &["--version"])?.contains(" 0.1.0");
-    let module = if is_oldest { None } else { test_kit::previous("frames.wasm") };
-    let newer = if module.is_some() { COMMANDS_SINCE_0_2 } else { &[] };
+    let module = test_kit::previous("frames.wasm");
+    let newer = if module.is_some() { EXTENSION_COMMANDS } else { &[] };
     let directory = tempfile::tempdir()?;
     fs::write(directory.path().join("frame"), [0x01, 0x00, 0xd7, 0x28, 0x0c, 0xe4, 0x16])?;
     let up = start(directory.path(), env!("CARGO_PKG_VERSION"), module.as_deref())?;

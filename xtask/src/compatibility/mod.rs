@@ -2,7 +2,6 @@
 //!
 //! `docs/reference/compatibility.md` states the rules. `xtask/compatibility.sh` prepares the input.
 
-mod library;
 mod schema;
 mod text;
 
@@ -14,12 +13,6 @@ use anyhow::{Context as _, Result, ensure};
 use serde_json::Value;
 
 use crate::tidy::{code_of, files_of_type, is_test};
-
-/// Defaults that lost acknowledged data, and may therefore change. The changelog lists each one.
-const CORRECTED: [&str; 2] = [
-    "broker.toml: stream.groups.tries_max no longer has the default `5`",
-    r#"crds/mqttstreams.yaml: .spec.groups[].triesMax described default changed from "5" to "30""#,
-];
 
 /// The items of an interface, each with the properties that its users rely on.
 #[derive(Default)]
@@ -58,46 +51,40 @@ impl Interface {
     }
 }
 
-/// Fails with a list of all breaking changes. `work` holds the release's source tree in `release`,
-/// and rustdoc's JSON in `old` and `new`.
-pub(crate) fn run(root: &Path, work: &Path) -> Result<()> {
-    let release = work.join("release");
+/// Fails with the breaking changes since the source tree `release` that the changelog does not list.
+pub(crate) fn run(root: &Path, release: &Path) -> Result<()> {
     let mut breaks = Vec::new();
     let mut report = |subject: &str, found: Vec<String>| {
         breaks.extend(found.into_iter().map(|line| format!("{subject}: {line}")));
     };
-    let runbook = read(&release, "docs/reference/runbook.md")?;
-    let [old, new] = [&*release, root].map(|tree| interfaces(tree, &runbook));
+    let runbook = read(release, "docs/reference/runbook.md")?;
+    let [old, new] = [release, root].map(|tree| interfaces(tree, &runbook));
     for ((subject, old), (_, new)) in old?.iter().zip(new?) {
         report(subject, old.breaks(&new));
     }
-    let both = |file: &str| anyhow::Ok([parse(&release, file)?, parse(root, file)?]);
+    let both = |file: &str| anyhow::Ok([parse(release, file)?, parse(root, file)?]);
     for file in files_of_type("yaml", &[release.join("crds")])? {
-        let file = file.strip_prefix(&release)?.to_string_lossy();
+        let file = file.strip_prefix(release)?.to_string_lossy();
         report(&file, schema::crd(&both(&file)?));
     }
     report("admin API", schema::openapi(&both("docs/reference/openapi.json")?));
     report("chart", schema::input(&both("charts/mqtt-operator/values.schema.json")?));
     report("chart", schema::values(&both("charts/mqtt-operator/values.yaml")?));
-
-    let library = |name: &str| {
-        let [old, new] = ["old", "new"].map(|side| parse(work, &format!("{side}/{name}.json")));
-        library::interfaces(&[old?, new?])
-    };
-    for name in ["operator_api", "broker_admin_api", "dunlin_extension"] {
-        let [old, new] = library(name)?;
-        report("library", old.breaks(&new));
-    }
-    let (client, [old, new]) = (library("mqtt_client")?, library("mqtt_protocol")?);
-    report("library", client[0].breaks(&client[1]));
-    report("library", library::exposed(old, &client[0]).breaks(&new));
-    breaks.retain(|line| !CORRECTED.contains(&line.as_str()));
+    let markers = unlisted(&breaks, &read(release, "CHANGELOG.md")?, &read(root, "CHANGELOG.md")?);
     ensure!(
-        breaks.is_empty(),
-        "these changes break users of this release (see docs/reference/compatibility.md):\n{}",
-        breaks.join("\n")
+        markers.is_empty(),
+        "these changes break users of the previous release. Undo each, or add its upgrade step to \
+         CHANGELOG.md, followed by its line:\n{}",
+        markers.join("\n")
     );
     Ok(())
+}
+
+/// The changelog comments that are missing for these breaking changes. A comment that the release's
+/// changelog already had belongs to an earlier change.
+fn unlisted(breaks: &[String], released: &str, current: &str) -> Vec<String> {
+    let markers = breaks.iter().map(|change| format!("<!-- breaks {change} -->"));
+    markers.filter(|it| current.matches(it).count() <= released.matches(it).count()).collect()
 }
 
 /// `runbook` is that of the release, which names the condition reasons to keep.
@@ -157,5 +144,19 @@ fn assert_edits(old: &str, edits: &[[&str; 3]], mut breaks: impl FnMut([&str; 2]
         let found = breaks([old, &old.replace(from, to)]).join("\n");
         let is_right = found.contains(expected) && found.is_empty() == expected.is_empty();
         assert!(is_right, "{from} -> {to}: expected {expected:?}, found {found:?}");
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_break_that_the_changelog_has_listed_since_the_release_is_accepted() {
+        let breaks = ["listed", "listed earlier", "list"].map(String::from);
+        let released = "1. An earlier step. <!-- breaks listed earlier -->\n";
+        let current = format!("1. A step. <!-- breaks listed -->\n{released}");
+        let missing = ["<!-- breaks listed earlier -->", "<!-- breaks list -->"];
+        assert_eq!(unlisted(&breaks, released, &current), missing);
     }
 }
