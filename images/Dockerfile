@@ -1,6 +1,6 @@
 # Builds both images from source, with Docker but no Rust toolchain. From the repository root:
-#   docker build --file images/Dockerfile --target mqtt-broker   --tag registry.example/dunlin/mqtt-broker:0.4.0 .
-#   docker build --file images/Dockerfile --target mqtt-operator --tag registry.example/dunlin/mqtt-operator:0.4.0 .
+#   docker build --file images/Dockerfile --target mqtt-broker   --tag registry.example/dunlin/mqtt-broker:0.5.0 .
+#   docker build --file images/Dockerfile --target mqtt-operator --tag registry.example/dunlin/mqtt-operator:0.5.0 .
 # With a Rust toolchain `make images` and `make push` do the same from the release build, without a base image.
 ARG RUST_IMAGE=docker.io/library/rust:1.100.1-bookworm
 ARG NODE_IMAGE=docker.io/library/node:26-bookworm-slim

@@ -1,5 +1,5 @@
 # Every push runs the first tier of tests and checks advisories.
-# A tag such as v0.4.0 also runs the second tier, and publishes signed images, the chart, binaries and Debian packages.
+# A tag such as v0.5.0 also runs the second tier, and publishes signed images, the chart, binaries and Debian packages.
 name: ci
 on:
   push:

@@ -8,9 +8,9 @@ metadata:
   labels:
     app.kubernetes.io/name: mqtt-operator
     app.kubernetes.io/instance: mqtt-operator
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: "mqtt-operator-0.4.0"
+    helm.sh/chart: "mqtt-operator-0.5.0"
 spec:
   podSelector:
     matchLabels:
@@ -32,9 +32,9 @@ metadata:
   labels:
     app.kubernetes.io/name: mqtt-operator
     app.kubernetes.io/instance: mqtt-operator
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: "mqtt-operator-0.4.0"
+    helm.sh/chart: "mqtt-operator-0.5.0"
 ---
 # Source: mqtt-operator/templates/admin-api.yaml
 # The operator signs requests for its own signer, and checks the requester's role through RBAC.
@@ -45,9 +45,9 @@ metadata:
   labels:
     app.kubernetes.io/name: mqtt-operator
     app.kubernetes.io/instance: mqtt-operator
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: "mqtt-operator-0.4.0"
+    helm.sh/chart: "mqtt-operator-0.5.0"
 rules:
   - apiGroups: [certificates.k8s.io]
     resources: [certificatesigningrequests]
@@ -72,9 +72,9 @@ metadata:
   labels:
     app.kubernetes.io/name: mqtt-operator
     app.kubernetes.io/instance: mqtt-operator
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: "mqtt-operator-0.4.0"
+    helm.sh/chart: "mqtt-operator-0.5.0"
     mqtt.dunlin.io/login: "true"
 rules:
   - apiGroups: [certificates.k8s.io]
@@ -94,9 +94,9 @@ metadata:
   labels:
     app.kubernetes.io/name: mqtt-operator
     app.kubernetes.io/instance: mqtt-operator
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: "mqtt-operator-0.4.0"
+    helm.sh/chart: "mqtt-operator-0.5.0"
 rules:
   - apiGroups: [mqtt.dunlin.io]
     resources: [mqttclusters/viewer]
@@ -120,9 +120,9 @@ metadata:
   labels:
     app.kubernetes.io/name: mqtt-operator
     app.kubernetes.io/instance: mqtt-operator
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: "mqtt-operator-0.4.0"
+    helm.sh/chart: "mqtt-operator-0.5.0"
 rules:
   - apiGroups: [mqtt.dunlin.io]
     resources: [mqttclusters/operator]
@@ -149,9 +149,9 @@ metadata:
   labels:
     app.kubernetes.io/name: mqtt-operator
     app.kubernetes.io/instance: mqtt-operator
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: "mqtt-operator-0.4.0"
+    helm.sh/chart: "mqtt-operator-0.5.0"
 rules:
   - apiGroups: [mqtt.dunlin.io]
     resources: [mqttclusters/administrator]
@@ -177,9 +177,9 @@ metadata:
   labels:
     app.kubernetes.io/name: mqtt-operator
     app.kubernetes.io/instance: mqtt-operator
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: "mqtt-operator-0.4.0"
+    helm.sh/chart: "mqtt-operator-0.5.0"
 rules:
   - apiGroups: [mqtt.dunlin.io]
     resources: [mqttclusters, mqttacls, mqttbackups, mqttsinks, mqttrules, mqttbridges, mqttschemas, mqttextensions, mqttstreams]
@@ -257,9 +257,9 @@ metadata:
   labels:
     app.kubernetes.io/name: mqtt-operator
     app.kubernetes.io/instance: mqtt-operator
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: "mqtt-operator-0.4.0"
+    helm.sh/chart: "mqtt-operator-0.5.0"
     rbac.authorization.k8s.io/aggregate-to-view: "true"
     rbac.authorization.k8s.io/aggregate-to-edit: "true"
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
@@ -280,9 +280,9 @@ metadata:
   labels:
     app.kubernetes.io/name: mqtt-operator
     app.kubernetes.io/instance: mqtt-operator
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: "mqtt-operator-0.4.0"
+    helm.sh/chart: "mqtt-operator-0.5.0"
     rbac.authorization.k8s.io/aggregate-to-edit: "true"
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
 rules:
@@ -298,9 +298,9 @@ metadata:
   labels:
     app.kubernetes.io/name: mqtt-operator
     app.kubernetes.io/instance: mqtt-operator
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: "mqtt-operator-0.4.0"
+    helm.sh/chart: "mqtt-operator-0.5.0"
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: mqtt-operator-signer}
 subjects:
   - {kind: ServiceAccount, name: mqtt-operator, namespace: dunlin-system}
@@ -313,9 +313,9 @@ metadata:
   labels:
     app.kubernetes.io/name: mqtt-operator
     app.kubernetes.io/instance: mqtt-operator
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: "mqtt-operator-0.4.0"
+    helm.sh/chart: "mqtt-operator-0.5.0"
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: mqtt-operator}
 subjects:
   - {kind: ServiceAccount, name: mqtt-operator, namespace: dunlin-system}
@@ -330,9 +330,9 @@ metadata:
   labels:
     app.kubernetes.io/name: mqtt-operator
     app.kubernetes.io/instance: mqtt-operator
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: "mqtt-operator-0.4.0"
+    helm.sh/chart: "mqtt-operator-0.5.0"
 rules:
   - apiGroups: [coordination.k8s.io]
     resources: [leases]
@@ -347,9 +347,9 @@ metadata:
   labels:
     app.kubernetes.io/name: mqtt-operator
     app.kubernetes.io/instance: mqtt-operator
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: "mqtt-operator-0.4.0"
+    helm.sh/chart: "mqtt-operator-0.5.0"
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: mqtt-operator-leader-election}
 subjects:
   - {kind: ServiceAccount, name: mqtt-operator, namespace: dunlin-system}
@@ -363,9 +363,9 @@ metadata:
   labels:
     app.kubernetes.io/name: mqtt-operator
     app.kubernetes.io/instance: mqtt-operator
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: "mqtt-operator-0.4.0"
+    helm.sh/chart: "mqtt-operator-0.5.0"
 spec:
   replicas: 2
   selector:
@@ -377,9 +377,9 @@ spec:
       labels:
         app.kubernetes.io/name: mqtt-operator
         app.kubernetes.io/instance: mqtt-operator
-        app.kubernetes.io/version: "0.4.0"
+        app.kubernetes.io/version: "0.5.0"
         app.kubernetes.io/managed-by: Helm
-        helm.sh/chart: "mqtt-operator-0.4.0"
+        helm.sh/chart: "mqtt-operator-0.5.0"
     spec:
       serviceAccountName: mqtt-operator
       terminationGracePeriodSeconds: 30
@@ -390,7 +390,7 @@ spec:
         seccompProfile: {type: RuntimeDefault}
       containers:
         - name: operator
-          image: "ghcr.io/dunlin/mqtt-operator:0.4.0"
+          image: "ghcr.io/dunlin/mqtt-operator:0.5.0"
           imagePullPolicy: IfNotPresent
           args:
             - run
@@ -402,7 +402,7 @@ spec:
             - name: POD_NAMESPACE
               valueFrom: {fieldRef: {fieldPath: metadata.namespace}}
             - name: DUNLIN_OPERATOR_IMAGE # backups and restores run it as Jobs
-              value: "ghcr.io/dunlin/mqtt-operator:0.4.0"
+              value: "ghcr.io/dunlin/mqtt-operator:0.5.0"
             - {name: DUNLIN_PERSONAL_CERTIFICATES, value: "true"}
             - {name: DUNLIN_LOG, value: "info"}
             - {name: DUNLIN_LOG_FORMAT, value: "json"}
@@ -442,9 +442,9 @@ metadata:
   labels:
     app.kubernetes.io/name: mqtt-operator
     app.kubernetes.io/instance: mqtt-operator
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: "mqtt-operator-0.4.0"
+    helm.sh/chart: "mqtt-operator-0.5.0"
 spec:
   matchConstraints:
     resourceRules:
@@ -465,8 +465,8 @@ metadata:
   labels:
     app.kubernetes.io/name: mqtt-operator
     app.kubernetes.io/instance: mqtt-operator
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: "mqtt-operator-0.4.0"
+    helm.sh/chart: "mqtt-operator-0.5.0"
 spec:
   policyName: dunlin-system-mqtt-operator

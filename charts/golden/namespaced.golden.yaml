@@ -8,9 +8,9 @@ metadata:
   labels:
     app.kubernetes.io/name: mqtt-operator
     app.kubernetes.io/instance: mqtt-operator
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: "mqtt-operator-0.4.0"
+    helm.sh/chart: "mqtt-operator-0.5.0"
 spec:
   podSelector:
     matchLabels:
@@ -32,9 +32,9 @@ metadata:
   labels:
     app.kubernetes.io/name: mqtt-operator
     app.kubernetes.io/instance: mqtt-operator
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: "mqtt-operator-0.4.0"
+    helm.sh/chart: "mqtt-operator-0.5.0"
 ---
 # Source: mqtt-operator/templates/rbac.yaml
 # User-facing roles, aggregated into the default view, edit and admin roles.
@@ -45,9 +45,9 @@ metadata:
   labels:
     app.kubernetes.io/name: mqtt-operator
     app.kubernetes.io/instance: mqtt-operator
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: "mqtt-operator-0.4.0"
+    helm.sh/chart: "mqtt-operator-0.5.0"
     rbac.authorization.k8s.io/aggregate-to-view: "true"
     rbac.authorization.k8s.io/aggregate-to-edit: "true"
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
@@ -68,9 +68,9 @@ metadata:
   labels:
     app.kubernetes.io/name: mqtt-operator
     app.kubernetes.io/instance: mqtt-operator
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: "mqtt-operator-0.4.0"
+    helm.sh/chart: "mqtt-operator-0.5.0"
     rbac.authorization.k8s.io/aggregate-to-edit: "true"
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
 rules:
@@ -87,9 +87,9 @@ metadata:
   labels:
     app.kubernetes.io/name: mqtt-operator
     app.kubernetes.io/instance: mqtt-operator
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: "mqtt-operator-0.4.0"
+    helm.sh/chart: "mqtt-operator-0.5.0"
 rules:
   - apiGroups: [mqtt.dunlin.io]
     resources: [mqttclusters, mqttacls, mqttbackups, mqttsinks, mqttrules, mqttbridges, mqttschemas, mqttextensions, mqttstreams]
@@ -170,9 +170,9 @@ metadata:
   labels:
     app.kubernetes.io/name: mqtt-operator
     app.kubernetes.io/instance: mqtt-operator
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: "mqtt-operator-0.4.0"
+    helm.sh/chart: "mqtt-operator-0.5.0"
 rules:
   - apiGroups: [mqtt.dunlin.io]
     resources: [mqttclusters, mqttacls, mqttbackups, mqttsinks, mqttrules, mqttbridges, mqttschemas, mqttextensions, mqttstreams]
@@ -254,9 +254,9 @@ metadata:
   labels:
     app.kubernetes.io/name: mqtt-operator
     app.kubernetes.io/instance: mqtt-operator
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: "mqtt-operator-0.4.0"
+    helm.sh/chart: "mqtt-operator-0.5.0"
 rules:
   - apiGroups: [coordination.k8s.io]
     resources: [leases]
@@ -271,9 +271,9 @@ metadata:
   labels:
     app.kubernetes.io/name: mqtt-operator
     app.kubernetes.io/instance: mqtt-operator
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: "mqtt-operator-0.4.0"
+    helm.sh/chart: "mqtt-operator-0.5.0"
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: mqtt-operator}
 subjects:
   - {kind: ServiceAccount, name: mqtt-operator, namespace: dunlin-system}
@@ -287,9 +287,9 @@ metadata:
   labels:
     app.kubernetes.io/name: mqtt-operator
     app.kubernetes.io/instance: mqtt-operator
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: "mqtt-operator-0.4.0"
+    helm.sh/chart: "mqtt-operator-0.5.0"
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: mqtt-operator}
 subjects:
   - {kind: ServiceAccount, name: mqtt-operator, namespace: dunlin-system}
@@ -303,9 +303,9 @@ metadata:
   labels:
     app.kubernetes.io/name: mqtt-operator
     app.kubernetes.io/instance: mqtt-operator
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: "mqtt-operator-0.4.0"
+    helm.sh/chart: "mqtt-operator-0.5.0"
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: mqtt-operator-leader-election}
 subjects:
   - {kind: ServiceAccount, name: mqtt-operator, namespace: dunlin-system}
@@ -319,9 +319,9 @@ metadata:
   labels:
     app.kubernetes.io/name: mqtt-operator
     app.kubernetes.io/instance: mqtt-operator
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: "mqtt-operator-0.4.0"
+    helm.sh/chart: "mqtt-operator-0.5.0"
 spec:
   replicas: 2
   selector:
@@ -333,9 +333,9 @@ spec:
       labels:
         app.kubernetes.io/name: mqtt-operator
         app.kubernetes.io/instance: mqtt-operator
-        app.kubernetes.io/version: "0.4.0"
+        app.kubernetes.io/version: "0.5.0"
         app.kubernetes.io/managed-by: Helm
-        helm.sh/chart: "mqtt-operator-0.4.0"
+        helm.sh/chart: "mqtt-operator-0.5.0"
     spec:
       serviceAccountName: mqtt-operator
       terminationGracePeriodSeconds: 30
@@ -346,7 +346,7 @@ spec:
         seccompProfile: {type: RuntimeDefault}
       containers:
         - name: operator
-          image: "ghcr.io/dunlin/mqtt-operator:0.4.0"
+          image: "ghcr.io/dunlin/mqtt-operator:0.5.0"
           imagePullPolicy: IfNotPresent
           args:
             - run
@@ -360,7 +360,7 @@ spec:
             - name: POD_NAMESPACE
               valueFrom: {fieldRef: {fieldPath: metadata.namespace}}
             - name: DUNLIN_OPERATOR_IMAGE # backups and restores run it as Jobs
-              value: "ghcr.io/dunlin/mqtt-operator:0.4.0"
+              value: "ghcr.io/dunlin/mqtt-operator:0.5.0"
             - {name: DUNLIN_LOG, value: "info"}
             - {name: DUNLIN_LOG_FORMAT, value: "json"}
           ports:
@@ -399,9 +399,9 @@ metadata:
   labels:
     app.kubernetes.io/name: mqtt-operator
     app.kubernetes.io/instance: mqtt-operator
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: "mqtt-operator-0.4.0"
+    helm.sh/chart: "mqtt-operator-0.5.0"
 spec:
   matchConstraints:
     resourceRules:
@@ -425,9 +425,9 @@ metadata:
   labels:
     app.kubernetes.io/name: mqtt-operator
     app.kubernetes.io/instance: mqtt-operator
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: "mqtt-operator-0.4.0"
+    helm.sh/chart: "mqtt-operator-0.5.0"
 spec:
   policyName: dunlin-system-mqtt-operator
 ---
@@ -441,8 +441,8 @@ metadata:
     app.kubernetes.io/instance: mqtt-operator
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: mqtt-operator
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: mqtt-operator-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: mqtt-operator-0.5.0
 spec:
   selector:
     matchLabels:

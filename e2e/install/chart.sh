@@ -54,7 +54,7 @@ store() {
 		apiVersion: mqtt.dunlin.io/v1alpha1
 		kind: MqttCluster
 		metadata: {name: fleet, namespace: $namespace}
-		spec: {version: 0.4.0, allowedNamespaces: [{name: paint, topicPrefixes: [paint], ${1:-}}]}
+		spec: {version: 0.5.0, allowedNamespaces: [{name: paint, topicPrefixes: [paint], ${1:-}}]}
 	X
 	eventually kubectl apply -f "$work/cluster.yaml"
 }

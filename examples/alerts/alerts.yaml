@@ -3,7 +3,7 @@ apiVersion: mqtt.dunlin.io/v1alpha1
 kind: MqttCluster
 metadata: {name: fleet}
 spec:
-  version: 0.4.0
+  version: 0.5.0
   replicas: 3
   brokerConfig:
     devices:

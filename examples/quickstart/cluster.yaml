@@ -4,5 +4,5 @@ kind: MqttCluster
 metadata:
   name: fleet
 spec:
-  version: 0.4.0
+  version: 0.5.0
   replicas: 3

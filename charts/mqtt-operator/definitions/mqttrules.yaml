@@ -3,7 +3,7 @@ apiVersion: "apiextensions.k8s.io/v1"
 kind: "CustomResourceDefinition"
 metadata:
   annotations:
-    "mqtt.dunlin.io/version": "0.4.0"
+    "mqtt.dunlin.io/version": "0.5.0"
   name: "mqttrules.mqtt.dunlin.io"
 spec:
   group: "mqtt.dunlin.io"

@@ -46,7 +46,7 @@ export class Cluster {
     mkdirSync(manifests);
     writeFileSync(
       join(manifests, "all.yaml"),
-      manifest("MqttCluster", "fleet", { version: "0.4.0", listeners, ...spec }) + more,
+      manifest("MqttCluster", "fleet", { version: "0.5.0", listeners, ...spec }) + more,
     );
     await this.run(OPERATOR, ["local", "up", "-f", manifests]);
   }
