@@ -14,6 +14,7 @@ jobs:
       with: {persist-credentials: false}
     - uses: mamba-org/setup-micromamba@v3
       with: {environment-name: ci, create-args: cargo-deny=0.19}
+    - run: rustup toolchain install
     - name: Check the advisories
       shell: bash -el {0}
       run: make check-advisories

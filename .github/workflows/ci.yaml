@@ -26,16 +26,18 @@ jobs:
     uses: ./.github/workflows/tests.yaml
     with: {tier: full}
 
-  # A tag keeps the archives. Other runs only check that the programs compile.
+  # A tag keeps the archives and Debian packages. Other runs only check that the programs compile.
   binaries:
     strategy:
       matrix:
         include:
-        - {runner: ubuntu-22.04, platform: linux-amd64}
-        - {runner: ubuntu-22.04-arm, platform: linux-arm64}
-        - {runner: macos-14, platform: darwin-arm64}
-        - {runner: windows-2022, platform: windows-amd64}
+        # A Linux program runs on the distribution release that built it, and on newer releases.
+        - {runner: ubuntu-24.04, platform: linux-amd64, container: "ubuntu:22.04"}
+        - {runner: ubuntu-24.04-arm, platform: linux-arm64, container: "ubuntu:22.04"}
+        - {runner: macos-26, platform: darwin-arm64, container: ""}
+        - {runner: windows-2025, platform: windows-amd64, container: ""}
     runs-on: ${{ matrix.runner }}
+    container: ${{ matrix.container }}
     timeout-minutes: 120
     defaults:
       run: {shell: bash}
@@ -43,34 +45,8 @@ jobs:
       PLATFORM: ${{ matrix.platform }}
       PACKAGES: --package operator ${{ matrix.platform != 'windows-amd64' && '--package broker' || '' }}
     steps:
-    - uses: actions/checkout@v5
-      with: {persist-credentials: false}
-    - uses: actions/setup-node@v6
-      with: {node-version: 26, package-manager-cache: false}
-    - if: github.ref_type != 'tag'
-      run: rustup toolchain install && xargs cargo check --locked <<<"$PACKAGES"
-    - if: github.ref_type == 'tag'
-      run: |
-        rustup toolchain install && xargs cargo build --locked --release <<<"$PACKAGES"
-        ./images/archive.sh "${GITHUB_REF_NAME#v}" "$PLATFORM" target/release dist
-    - if: github.ref_type == 'tag'
-      uses: actions/upload-artifact@v6
-      with: {name: "${{ matrix.platform }}", path: dist/*.tar.gz, if-no-files-found: error}
-
-  packages:
-    if: github.ref_type == 'tag'
-    needs: [advisories, check, full]
-    strategy:
-      matrix:
-        runner: [ubuntu-24.04, ubuntu-24.04-arm]
-    runs-on: ${{ matrix.runner }}
-    # A package runs on the distribution release that built it, and on newer releases.
-    container: ubuntu:22.04
-    timeout-minutes: 90
-    defaults:
-      run: {shell: bash}
-    steps:
     - name: Install the compilers
+      if: matrix.container
       run: |
         apt-get update
         DEBIAN_FRONTEND=noninteractive apt-get install -y --no-install-recommends build-essential ca-certificates curl git
@@ -80,12 +56,21 @@ jobs:
       with: {persist-credentials: false}
     - uses: actions/setup-node@v6
       with: {node-version: 26, package-manager-cache: false}
-    - run: rustup toolchain install && cargo install --locked cargo-deb@3.8.0 && make deb
-    - uses: actions/upload-artifact@v6
-      with: {name: "${{ matrix.runner }}", path: dist/*.deb, if-no-files-found: error}
+    - run: rustup toolchain install
+    - if: github.ref_type != 'tag'
+      run: xargs cargo check --locked <<<"$PACKAGES"
+    - if: github.ref_type == 'tag'
+      run: |
+        xargs cargo build --locked --release <<<"$PACKAGES"
+        ./images/archive.sh "${GITHUB_REF_NAME#v}" "$PLATFORM" target/release dist
+    - if: github.ref_type == 'tag' && matrix.container
+      run: cargo install --locked cargo-deb@3.8.0 && make deb BINARIES=target/release
+    - if: github.ref_type == 'tag'
+      uses: actions/upload-artifact@v6
+      with: {name: "${{ matrix.platform }}", path: dist/*, if-no-files-found: error}
 
   publish:
-    needs: [packages, binaries]
+    needs: [advisories, check, full, binaries]
     runs-on: ubuntu-24.04
     timeout-minutes: 180
     permissions: {contents: write, packages: write, id-token: write}
@@ -108,8 +93,8 @@ jobs:
     - uses: sigstore/cosign-installer@v4.0.0
     - name: Install the cross-compiler
       run: |
-        sudo apt-get update && sudo apt-get install -y gcc-aarch64-linux-gnu libc6-dev-arm64-cross
-        rustup target add aarch64-unknown-linux-gnu
+        sudo apt-get update && sudo apt-get install -y buildah jq gcc-aarch64-linux-gnu libc6-dev-arm64-cross
+        rustup toolchain install && rustup target add aarch64-unknown-linux-gnu
     - name: Log in
       run: docker login ghcr.io --username "$GITHUB_ACTOR" --password-stdin <<<"$GH_TOKEN"
     - name: Push and sign the images

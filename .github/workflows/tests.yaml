@@ -23,6 +23,7 @@ jobs:
       with: {node-version: 26, package-manager-cache: false}
     - uses: actions/setup-python@v6
       with: {python-version-file: .python-version}
+    - run: rustup toolchain install
     - name: Free disk space for the builds
       run: sudo rm -rf /usr/local/lib/android /usr/share/dotnet
     # Ubuntu's AppArmor profile denies slapd the temporary directories that the tests give it.
