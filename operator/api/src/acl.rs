@@ -8,7 +8,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::reference::{AccessObject, ClusterRef};
-use crate::schema;
+use crate::{meta_schema, schema};
 
 /// Topic permissions for users and groups.
 #[derive(CustomResource, JsonSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
@@ -343,6 +343,6 @@ pub struct MqttAclStatus {
     pub revision: Option<String>,
     /// Ready, Compiled, Enforced and Conflicts.
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["type"]))]
+    #[schemars(schema_with = "meta_schema::conditions")]
     pub conditions: Vec<Condition>,
 }

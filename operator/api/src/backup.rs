@@ -6,7 +6,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::reference::{LocalClusterRef, SecretName};
-use crate::schema;
+use crate::{meta_schema, schema};
 
 /// Each new value of this annotation starts one backup.
 pub const RUN_ANNOTATION: &str = "mqtt.dunlin.io/run";
@@ -244,13 +244,14 @@ pub struct MqttBackupStatus {
     pub last: Option<ArchiveReport>,
     /// The time of the next backup or retry.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "Option<meta_schema::Time>")]
     pub next: Option<Time>,
     /// The latest attempt.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub attempt: Option<Attempt>,
     /// Ready.
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["type"]))]
+    #[schemars(schema_with = "meta_schema::conditions")]
     pub conditions: Vec<Condition>,
 }
 
@@ -260,6 +261,7 @@ pub struct ArchiveReport {
     /// The archive name, usable in `foundedFrom.backup.at`.
     pub name: String,
     /// When the state was captured.
+    #[schemars(with = "meta_schema::Time")]
     pub at: Time,
     /// The bytes written: the archive and its new stream packs.
     pub bytes: u64,
@@ -272,9 +274,11 @@ pub struct ArchiveReport {
 #[serde(rename_all = "camelCase")]
 pub struct Attempt {
     /// The start time.
+    #[schemars(with = "meta_schema::Time")]
     pub started_at: Time,
     /// The end time; unset while running.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "Option<meta_schema::Time>")]
     pub ended_at: Option<Time>,
     /// The spec generation when the attempt started.
     pub generation: i64,

@@ -12,6 +12,7 @@ mod crds;
 pub mod integration;
 pub mod kinds;
 pub mod measure;
+mod meta_schema;
 mod reference;
 pub mod remote;
 mod schema;

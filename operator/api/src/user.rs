@@ -6,7 +6,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::reference::{AccessObject, ClusterRef, IssuerRef, SecretKeyRef};
-use crate::schema;
+use crate::{meta_schema, schema};
 
 /// An MQTT client identity.
 #[derive(CustomResource, JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
@@ -95,6 +95,7 @@ pub struct PasswordRotation {
     /// ends the overlap at once.
     #[schemars(extend("maxLength" = 64))]
     #[serde(deserialize_with = "saturating_time")]
+    #[schemars(with = "meta_schema::Time")]
     pub overlap_until: Time,
 }
 
@@ -285,7 +286,7 @@ pub struct MqttUserStatus {
     /// Ready, CredentialsIssued and Enforced. CertificateRenewed is a warning, present only while it
     /// is False. PasswordOverlap is present while a previous password is valid.
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["type"]))]
+    #[schemars(schema_with = "meta_schema::conditions")]
     pub conditions: Vec<Condition>,
 }
 
@@ -298,8 +299,10 @@ pub struct CertificateReport {
     pub serial_number: Option<String>,
     /// The start of the validity period.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "Option<meta_schema::Time>")]
     pub not_before: Option<Time>,
     /// The expiry time.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "Option<meta_schema::Time>")]
     pub not_after: Option<Time>,
 }

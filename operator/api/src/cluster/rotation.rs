@@ -4,7 +4,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::schema;
+use crate::{meta_schema, schema};
 
 /// CA rotation requests. Incrementing a counter replaces that CA and its key.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq, Eq)]
@@ -90,5 +90,6 @@ pub struct CaReport {
     pub rotation: Option<i64>,
     /// When an old CA is retired automatically.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "Option<meta_schema::Time>")]
     pub until: Option<Time>,
 }

@@ -4,6 +4,8 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use crate::meta_schema;
+
 /// The observed state of an MqttCluster.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
 #[serde(rename_all = "camelCase", default)]
@@ -56,7 +58,7 @@ pub struct MqttClusterStatus {
     /// Reverted and Paused. QueuesFit, SourcesAnswer and CertificatesRenewed are warnings, and do not
     /// affect Ready.
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["type"]))]
+    #[schemars(schema_with = "meta_schema::conditions")]
     pub conditions: Vec<Condition>,
     /// The brokers, by ordinal.
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -108,6 +110,7 @@ pub struct BrokerReport {
     pub connections: Option<i64>,
     /// When the server certificate expires.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "Option<meta_schema::Time>")]
     pub certificate_not_after: Option<Time>,
 }
 
@@ -117,6 +120,7 @@ pub struct BrokerReport {
 pub struct OperatorDownBudget {
     /// No certificate or CRL expires before this time.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "Option<meta_schema::Time>")]
     pub until: Option<Time>,
     /// The first failure, and the certificate that causes it.
     pub breaks_first: String,

@@ -8,7 +8,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::schema;
+use crate::{meta_schema, schema};
 
 /// Cluster-wide queue limits.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
@@ -74,6 +74,7 @@ pub struct IntegrationStatus {
     pub waiting: Option<u64>,
     /// The arrival time of the oldest message.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "Option<meta_schema::Time>")]
     pub oldest_waiting: Option<Time>,
     /// Stream messages that the rule has not read yet.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -86,6 +87,6 @@ pub struct IntegrationStatus {
     pub last_error: Option<String>,
     /// Ready, Compiled, Running and Connected. Rules and bridges add QueueHasRoom and QueuesFit.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["type"]))]
+    #[schemars(schema_with = "meta_schema::conditions")]
     pub conditions: Vec<Condition>,
 }

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::reference::{ConfigMapKeyRef, LocalClusterRef, SecretKeyRef, SecretName};
 use crate::remote::RemoteTls;
-use crate::schema;
+use crate::{meta_schema, schema};
 
 crate::crds::cluster_resource! {
     /// A WebAssembly module that implements broker hooks.
@@ -217,7 +217,7 @@ pub struct MqttExtensionStatus {
     pub last_error: Option<String>,
     /// Ready, Compiled and Running.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["type"]))]
+    #[schemars(schema_with = "meta_schema::conditions")]
     pub conditions: Vec<Condition>,
 }
 

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use crate::reference::{ConfigMapKeyRef, LocalClusterRef};
-use crate::schema;
+use crate::{meta_schema, schema};
 
 crate::crds::cluster_resource! {
     /// A payload schema for a set of topics.
@@ -254,7 +254,7 @@ pub struct MqttSchemaStatus {
     pub warnings: Vec<String>,
     /// Ready, Compiled and Running.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["type"]))]
+    #[schemars(schema_with = "meta_schema::conditions")]
     pub conditions: Vec<Condition>,
 }
 
@@ -268,6 +268,7 @@ pub struct VersionStatus {
     pub passed: u64,
     /// When a message last matched.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "Option<meta_schema::Time>")]
     pub last_seen: Option<Time>,
 }
 
@@ -275,6 +276,7 @@ pub struct VersionStatus {
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
 pub struct Failure {
     /// The time of the failure.
+    #[schemars(with = "meta_schema::Time")]
     pub time: Time,
     /// The topic, possibly truncated.
     pub topic: String,

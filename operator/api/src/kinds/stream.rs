@@ -6,7 +6,7 @@ use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::{Deserialize, Serialize};
 
 use crate::reference::LocalClusterRef;
-use crate::schema;
+use crate::{meta_schema, schema};
 
 crate::crds::cluster_resource! {
     /// A stream's topics and retention. By default, its messages outlive the object by 24 hours.
@@ -124,6 +124,7 @@ pub struct MqttStreamStatus {
     pub bytes: Option<u64>,
     /// The arrival time of the oldest message.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "Option<meta_schema::Time>")]
     pub oldest: Option<Time>,
     /// Messages rejected for lack of storage.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -136,7 +137,7 @@ pub struct MqttStreamStatus {
     pub warnings: Vec<String>,
     /// Ready, Compiled, Running, QueueHasRoom and QueuesFit.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["type"]))]
+    #[schemars(schema_with = "meta_schema::conditions")]
     pub conditions: Vec<Condition>,
 }
 
