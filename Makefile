@@ -249,7 +249,10 @@ deb: ## build the broker's Debian package into dist/, with the version in Cargo.
 	./images/has-console.sh $(BIN)/mqtt-broker
 	mkdir -p dist
 	install -D $(BIN)/mqtt-broker $(TARGET)/deb/release/mqtt-broker
-	CARGO_TARGET_DIR=$(TARGET)/deb $(CARGO) deb --package broker --no-build $(if $(filter %/debug,$(BINARIES)),--fast) --output dist/
+	@# dpkg-shlibdeps must find the distribution's libgcc, also if another GCC has installed its own.
+	package=$$(LD_LIBRARY_PATH=/lib/$$(dpkg-architecture --query DEB_HOST_MULTIARCH) CARGO_TARGET_DIR=$(TARGET)/deb \
+		$(CARGO) deb --package broker --no-build $(if $(filter %/debug,$(BINARIES)),--fast) --output dist/); \
+	[[ $$(dpkg-deb --field "$$package" Depends) = *libc6* ]] || { rm "$$package"; echo "the package declares no libraries: see the warning above" >&2; exit 1; }
 
 clean: ## remove the build output
 	$(CARGO) clean
