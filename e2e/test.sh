@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # `make test`: the tests that need no Kubernetes cluster. It downloads only crates, and skips a test whose optional tool is missing.
 #   SLOW=1                    includes the slow tests, the simulation, the fuzz targets and mqtt-bench, as CRATE and ONLY do
+#   SLOW=only                 runs only those
 #   TIER=1, TIER=2            as SLOW=1, but without or with only e2e/second-tier-tests.txt
 #   CRATE=broker-core         builds and runs the tests of this crate only
 #   ONLY="retained will"      runs only tests whose names contain one of these words
@@ -25,6 +26,9 @@ esac
 if [ -z "$slow" ]; then
 	packages+=(--exclude broker-sim --exclude broker-fuzz --exclude mqtt-bench)
 	select_tests --skip= e2e/slow-tests.txt e2e/second-tier-tests.txt
+elif [ "${SLOW:-}" = only ]; then
+	words+=(e2e/sim/ e2e/fuzz/ e2e/bench/)
+	select_tests '' e2e/slow-tests.txt e2e/second-tier-tests.txt
 fi
 [ -z "${CRATE:-}" ] || packages=(--package "$CRATE" --package workspace-features)
 # The tests of these crates start the binaries of other crates.

@@ -2,7 +2,8 @@
 //! test`, which runs one binary at a time, leaves the cores idle. IO.
 //!
 //! `run-tests DIR [WORD...]` reads cargo's JSON messages from `DIR/build.json`, and writes its logs
-//! there. With words, only tests whose names contain one of them run.
+//! there. With words, only tests whose names contain one of them run. A word that ends in `/`
+//! selects all tests below that directory, and `--skip=WORD` excludes tests.
 #![allow(clippy::print_stdout, reason = "reports go to standard output")]
 
 mod program;

@@ -80,6 +80,9 @@ impl Program {
     }
 
     fn list(&self, words: &[String]) -> Result<Vec<String>> {
+        let is_selected =
+            words.iter().any(|word| word.ends_with('/') && self.name.starts_with(word));
+        let words = words.iter().filter(|word| !is_selected || word.starts_with("--skip="));
         let output =
             self.command().args(words).arg("--list").output().with_context(|| self.name.clone())?;
         let errors = String::from_utf8_lossy(&output.stderr);
