@@ -6,7 +6,6 @@
 mod download;
 mod dry_run;
 mod registry;
-mod registry_proxy;
 
 use std::cell::RefCell;
 use std::collections::HashMap;
