@@ -6,18 +6,17 @@
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
-use bytes::Bytes;
-use http::{Request, header};
-use http_body_util::Full;
+use http::header;
 use jiff::{SignedDuration, Timestamp};
 use operator_core::backup::{Failure, Reason};
 use parking_lot::Mutex;
+use reqwest::{Client, RequestBuilder};
 use rusty_s3::Credentials;
 use serde_json::Value;
 use url::{Host, Url, form_urlencoded};
 
 use super::s3_http_retry;
-use crate::http_client::HttpClient;
+use crate::http_client;
 
 /// Credentials are renewed this long before expiry, which covers a request and its retries.
 const RENEW_BEFORE: SignedDuration = SignedDuration::from_mins(10);
@@ -61,10 +60,9 @@ impl Issuer {
         Ok(Self { url, token_file, arn })
     }
 
-    fn build_request(&self, token: &str) -> Result<Request<Full<Bytes>>, http::Error> {
+    fn build_request(&self, client: &Client, token: &str) -> RequestBuilder {
         let Some(arn) = &self.arn else {
-            let request = Request::get(self.url.as_str());
-            return request.header(header::AUTHORIZATION, token).body(Full::default());
+            return client.get(self.url.clone()).header(header::AUTHORIZATION, token);
         };
         let form = form_urlencoded::Serializer::new(String::new())
             .append_pair("Action", "AssumeRoleWithWebIdentity")
@@ -73,8 +71,8 @@ impl Issuer {
             .append_pair("RoleSessionName", "dunlin-backup")
             .append_pair("WebIdentityToken", token)
             .finish();
-        let request = Request::post(self.url.as_str());
-        request.header(header::CONTENT_TYPE, "application/x-www-form-urlencoded").body(form.into())
+        let request = client.post(self.url.clone());
+        request.header(header::CONTENT_TYPE, "application/x-www-form-urlencoded").body(form)
     }
 
     /// Parses credentials and their expiry from an STS (XML) or agent (JSON) response.
@@ -118,7 +116,7 @@ fn is_secure_url(url: &Url) -> bool {
 pub(crate) struct Role {
     pub(super) account: String,
     issuer: Issuer,
-    client: HttpClient,
+    client: Client,
     lease: Mutex<Option<(Credentials, Timestamp)>>,
 }
 
@@ -130,7 +128,7 @@ impl Role {
     ) -> Result<Self, Failure> {
         let missing = |cause| role_failure(Reason::CredentialsMissing, account, cause);
         let issuer = Issuer::from_pod_env(variable).map_err(missing)?;
-        let client = HttpClient::external(issuer.url.as_str(), None, |_| None).map_err(missing)?;
+        let client = http_client::for_origin(&issuer.url, None, |_| None).map_err(missing)?;
         Ok(Self { account: account.to_owned(), issuer, client, lease: Mutex::default() })
     }
 
@@ -164,9 +162,8 @@ impl Role {
         // The kubelet replaces the token before it expires.
         let token = tokio::fs::read_to_string(token_file).await;
         let token = token.map_err(|error| missing(format!("cannot read {token_file}: {error}")))?;
-        let response = s3_http_retry::send(&self.client, self.issuer.build_request(token.trim()))
-            .await
-            .map_err(broken)?;
+        let response = self.issuer.build_request(&self.client, token.trim()).send().await;
+        let response = response.map_err(http_client::describe).map_err(broken)?;
         let (status, answer) =
             (response.status(), s3_http_retry::read_body(response).await.map_err(broken)?);
         if status.is_client_error() {

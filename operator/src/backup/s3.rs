@@ -8,22 +8,21 @@ use std::time::Duration;
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use bytes::{Bytes, BytesMut};
 use futures::{StreamExt as _, TryStreamExt as _};
-use http::{Request, Response, StatusCode, header};
-use http_body_util::{BodyExt as _, Full};
-use hyper::body::Incoming;
+use http::{Method, StatusCode, header};
+use http_body_util::BodyExt as _;
 use md5::{Digest as _, Md5};
 use operator_api::backup::S3;
 use operator_core::backup::{Failure, Reason};
 use operator_core::user::SecretData;
+use reqwest::{Body, Client, RequestBuilder, Response};
 use rusty_s3::actions::{CreateMultipartUpload, ListObjectsV2};
 use rusty_s3::{Credentials, S3Action, UrlStyle};
-use tokio::time::timeout;
+use url::Url;
 
 use super::ByteStream;
 use super::iam_role::Role;
-use super::s3_http_retry::{self, ANSWER_WITHIN, Attempt, RETRIES, with_retries};
-use crate::error_chain::with_causes;
-use crate::http_client::HttpClient;
+use super::s3_http_retry::{self, Attempt, RETRIES, with_retries};
+use crate::http_client;
 
 /// Maximum pages per listing, each with up to 1,000 names.
 const PAGES_MAX: usize = 1000;
@@ -37,7 +36,7 @@ pub(crate) struct Bucket {
     spec: S3,
     signer: rusty_s3::Bucket,
     access: Access,
-    client: HttpClient,
+    client: Client,
 }
 
 /// The source of a bucket's credentials.
@@ -50,7 +49,7 @@ enum Access {
 struct Call {
     /// The permission that it needs.
     permission: &'static str,
-    method: &'static str,
+    method: Method,
     url: String,
     body: Bytes,
     /// A bucket with Object Lock requires a checksum on uploads.
@@ -65,15 +64,16 @@ impl Call {
             action.headers_mut().insert(CONTENT_MD5, md5);
         }
         let url = action.sign(SIGNED_FOR).into();
-        Self { permission, method: A::METHOD.to_str(), url, body, md5 }
+        let method = A::METHOD.to_str().parse().unwrap_or_default();
+        Self { permission, method, url, body, md5 }
     }
 
-    fn request(&self) -> Result<Request<Full<Bytes>>, http::Error> {
-        let mut request = Request::builder().method(self.method).uri(&self.url);
+    fn request(&self, client: &Client) -> RequestBuilder {
+        let mut request = client.request(self.method.clone(), &self.url);
         if let Some(md5) = &self.md5 {
             request = request.header(CONTENT_MD5, md5);
         }
-        request.header(header::CONTENT_LENGTH, self.body.len()).body(Full::new(self.body.clone()))
+        request.header(header::CONTENT_LENGTH, self.body.len()).body(self.body.clone())
     }
 }
 
@@ -94,13 +94,14 @@ impl Bucket {
             Some(role) => Access::Role(Box::new(role)),
             None => Access::Keys(credentials(spec, secret)?),
         };
-        let endpoint = spec.endpoint.parse().map_err(|error| connection_failure(spec, error))?;
+        let endpoint: Url =
+            spec.endpoint.parse().map_err(|error| connection_failure(spec, error))?;
         let region = spec.region.as_deref().or(aws_region(&spec.endpoint)).unwrap_or("us-east-1");
         let (name, region) = (spec.bucket.clone(), region.to_owned());
-        let signer = rusty_s3::Bucket::new(endpoint, UrlStyle::Path, name, region)
+        let signer = rusty_s3::Bucket::new(endpoint.clone(), UrlStyle::Path, name, region)
             .map_err(|error| connection_failure(spec, error))?;
         let client =
-            HttpClient::external(&spec.endpoint, secret.get("ca.crt").map(Vec::as_slice), |_| None);
+            http_client::for_origin(&endpoint, secret.get("ca.crt").map(Vec::as_slice), |_| None);
         let client = client.map_err(|cause| connection_failure(spec, cause))?;
         Ok(Self { spec: spec.clone(), signer, access, client })
     }
@@ -145,12 +146,7 @@ impl Bucket {
         let (key, credentials) = (self.spec.folder() + name, self.credentials().await?);
         let action = self.signer.get_object(Some(&credentials), &key);
         let response = self.send(Call::sign("s3:GetObject", action, Bytes::new())).await?;
-        let body = response.into_body().into_data_stream();
-        let pieces = futures::stream::try_unfold(body, |mut body| async move {
-            let piece =
-                timeout(ANSWER_WITHIN, body.try_next()).await.map_err(|e| with_causes(&e))?;
-            Ok(piece.map_err(|error| with_causes(&error))?.map(|piece| (piece, body)))
-        });
+        let pieces = Body::from(response).into_data_stream().map_err(http_client::describe);
         let spec = self.spec.clone();
         Ok(pieces.map_err(move |cause: String| connection_failure(&spec, cause)).boxed())
     }
@@ -231,12 +227,12 @@ impl Bucket {
         with_retries(attempt).await
     }
 
-    async fn send(&self, call: Call) -> Result<Response<Incoming>, Failure> {
+    async fn send(&self, call: Call) -> Result<Response, Failure> {
         with_retries(|| self.attempt(&call)).await
     }
 
-    async fn attempt(&self, call: &Call) -> Attempt<Response<Incoming>> {
-        let answer = s3_http_retry::send(&self.client, call.request()).await;
+    async fn attempt(&self, call: &Call) -> Attempt<Response> {
+        let answer = call.request(&self.client).send().await.map_err(http_client::describe);
         let response = answer.map_err(|cause| (connection_failure(&self.spec, cause), RETRIES))?;
         match response.status() {
             status if status.is_success() => Ok(response),
@@ -246,7 +242,7 @@ impl Bucket {
         }
     }
 
-    async fn read_body(&self, response: Response<Incoming>) -> Attempt<String> {
+    async fn read_body(&self, response: Response) -> Attempt<String> {
         let body = s3_http_retry::read_body(response).await;
         body.map_err(|cause| (connection_failure(&self.spec, cause), RETRIES))
     }

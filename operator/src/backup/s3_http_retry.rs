@@ -3,17 +3,13 @@
 use std::time::Duration;
 
 use broker_backoff::Backoff;
-use bytes::Bytes;
-use http::{Request, Response, StatusCode};
-use http_body_util::{BodyExt as _, Full, Limited};
-use hyper::body::Incoming;
+use http::StatusCode;
 use operator_core::backup::Failure;
+use reqwest::Response;
 use tokio::time::{sleep, timeout};
 
-use crate::error_chain::with_causes;
-use crate::http_client::HttpClient;
+use crate::http_client::{self, READ_TIMEOUT};
 
-pub(super) const ANSWER_WITHIN: Duration = Duration::from_secs(120);
 const ANSWER_BYTES_MAX: usize = 4 << 20;
 /// The delays between attempts.
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(500), Duration::from_secs(20));
@@ -47,20 +43,10 @@ pub(super) fn retries_for(status: StatusCode, code: &str) -> u32 {
     }
 }
 
-/// Sends a request once.
-pub(super) async fn send(
-    client: &HttpClient,
-    request: Result<Request<Full<Bytes>>, http::Error>,
-) -> Result<Response<Incoming>, String> {
-    let request = request.map_err(|error| with_causes(&error))?;
-    timeout(ANSWER_WITHIN, client.fetch(request)).await.map_err(|error| with_causes(&error))?
-}
-
 /// Reads a response body.
-pub(super) async fn read_body(response: Response<Incoming>) -> Result<String, String> {
-    let body = Limited::new(response.into_body(), ANSWER_BYTES_MAX).collect();
-    let body = timeout(ANSWER_WITHIN, body).await.map_err(|error| error.to_string())?;
-    Ok(String::from_utf8_lossy(&body.map_err(|error| error.to_string())?.to_bytes()).into_owned())
+pub(super) async fn read_body(response: Response) -> Result<String, String> {
+    let body = timeout(READ_TIMEOUT, http_client::read_body(response, ANSWER_BYTES_MAX)).await;
+    Ok(String::from_utf8_lossy(&body.map_err(|error| error.to_string())??).into_owned())
 }
 
 /// The text of the first XML element of this name.

@@ -10,9 +10,9 @@ use http_body_util::Full;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+use super::connection_pool::ConnectionPool;
 use super::request::AdminRequest;
 use super::{AdminError, AdminIdentity, BrokerEndpoint, Dial, Tcp};
-use crate::http_client::HttpClient;
 
 /// From the first packet to the end of the TLS handshake.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
@@ -26,7 +26,7 @@ type Outcome = Result<Response<Bytes>, AdminError>;
 /// An HTTPS client for the brokers' admin API.
 #[derive(Debug)]
 pub struct HttpsAdmin {
-    pub(super) client: HttpClient,
+    pub(super) client: ConnectionPool,
     /// Whether a backup may come from a broker without a quorum. Never set for an MqttBackup, whose
     /// retention could then delete a better archive.
     pub(crate) allows_stale_backup: bool,
@@ -43,7 +43,7 @@ impl HttpsAdmin {
     #[must_use]
     pub fn with_dial(identity: AdminIdentity, dial: Arc<dyn Dial>) -> Self {
         Self {
-            client: HttpClient::new(Some(identity.config()), dial, CONNECT_TIMEOUT),
+            client: ConnectionPool::new(identity.config(), dial, CONNECT_TIMEOUT),
             allows_stale_backup: false,
         }
     }

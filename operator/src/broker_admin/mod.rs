@@ -5,6 +5,8 @@
 
 mod backup_transfer;
 mod client_certificate;
+mod connection_pool;
+mod dial;
 mod error;
 mod https;
 #[cfg(test)]
@@ -23,10 +25,10 @@ use broker_revocation::{ListChanges, ListQuery, RevokeRequest, Revoked};
 use futures::future::BoxFuture;
 use serde::de::IgnoredAny;
 
-pub use crate::http_client::dial::{Dial, Endpoint as BrokerEndpoint, Tcp, Wire};
 pub use backup_transfer::BackupStream;
 pub(crate) use client_certificate::tls_config;
 pub use client_certificate::{AdminIdentity, IdentityError};
+pub use dial::{Dial, Endpoint as BrokerEndpoint, Tcp, Wire};
 pub use error::AdminError;
 pub use https::HttpsAdmin;
 

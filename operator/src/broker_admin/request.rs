@@ -12,8 +12,8 @@ use hyper::client::conn::http1::SendRequest;
 use operator_core::cluster::disk_clock_conditions::DATES_REJECTED;
 use serde::de::DeserializeOwned;
 
+use super::connection_pool::HttpError;
 use super::{AdminError, BrokerEndpoint};
-use crate::http_client::HttpError;
 
 /// Maximum response size. Fits one bucket's keys in a policy with millions of records.
 const ANSWER_BYTES_MAX: usize = 16 * 1024 * 1024;

@@ -4,11 +4,10 @@
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use bytes::Bytes;
-use http::Request;
-use http_body_util::{BodyExt as _, Full, Limited};
 use serde_json::Value;
+use url::Url;
 
-use crate::http_client::HttpClient;
+use crate::http_client;
 
 const DOCUMENT_BYTES_MAX: usize = 1 << 20;
 
@@ -40,11 +39,11 @@ pub(super) async fn complete_keys(keys: Bytes, token: &str) -> Result<Bytes, Str
 }
 
 async fn get(url: &str) -> Result<Value, String> {
-    let request = Request::get(url).body(Full::default()).map_err(|error| error.to_string())?;
-    let response = HttpClient::external(url, None, |_| None)?.fetch(request).await?;
+    let url = Url::parse(url).map_err(|error| error.to_string())?;
+    let request = http_client::for_origin(&url, None, |_| None)?.get(url);
+    let response = request.send().await.map_err(http_client::describe)?;
     let status = response.status();
-    let body = Limited::new(response.into_body(), DOCUMENT_BYTES_MAX).collect().await;
-    let body = body.map_err(|error| error.to_string())?.to_bytes();
+    let body = http_client::read_body(response, DOCUMENT_BYTES_MAX).await?;
     serde_json::from_slice(&body)
         .ok()
         .filter(|_| status.is_success())

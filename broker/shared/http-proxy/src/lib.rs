@@ -20,28 +20,48 @@ pub fn env_var(name: &str) -> Option<String> {
     std::env::var(name).ok().filter(|value| !value.is_empty())
 }
 
-/// Opens a tunnel to an HTTPS server; `None` if it is to be reached directly, as Kubernetes Services
-/// always are. The caller sets the timeout.
+/// The proxy for an HTTPS server; `None` if it is to be reached directly, as Kubernetes Services
+/// always are. Plain HTTP is never proxied: a proxy resolves names itself, so TLS must verify the server.
+///
+/// # Errors
+/// `HTTPS_PROXY` is invalid. The message never contains its password.
+pub fn https_proxy(server: &Uri) -> io::Result<Option<Uri>> {
+    https_proxy_with(server, env_var)
+}
+
+fn https_proxy_with(
+    server: &Uri,
+    variable: impl Fn(&str) -> Option<String>,
+) -> io::Result<Option<Uri>> {
+    let host = server.host().unwrap_or_default();
+    let is_service = !host.contains(['.', '[']) || host.split('.').nth(2) == Some("svc");
+    if is_service || server.scheme_str() != Some("https") {
+        return Ok(None);
+    }
+    match proxy_for(server, variable)? {
+        Some(proxy) if proxy.scheme_str() != Some("http") => {
+            Err(io::Error::other("HTTPS_PROXY must start with http://"))
+        }
+        proxy => Ok(proxy),
+    }
+}
+
+/// Opens a tunnel to an HTTPS server; `None` if it has no [proxy](https_proxy). The caller sets the
+/// timeout.
 ///
 /// # Errors
 /// The proxy is unreachable or refuses. The message never contains its password.
 pub async fn tunnel(host: &str, port: u16) -> io::Result<Option<TcpStream>> {
     let server =
         if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") };
-    let is_service = !server.contains(['.', '[']) || host.split('.').nth(2) == Some("svc");
     let url = format!("https://{server}").parse().map_err(io::Error::other)?;
-    let Some(proxy) = proxy_for(&url, |name| env_var(name).filter(|_| !is_service))? else {
-        return Ok(None);
-    };
+    let Some(proxy) = https_proxy(&url)? else { return Ok(None) };
     let name = proxy.host().unwrap_or_default();
     let failed = |error: io::Error| io::Error::new(error.kind(), format!("proxy {name}: {error}"));
     connect(&proxy, &server).await.map(Some).map_err(failed)
 }
 
 async fn connect(proxy: &Uri, server: &str) -> io::Result<TcpStream> {
-    if proxy.scheme_str() != Some("http") {
-        return Err(io::Error::other("HTTPS_PROXY must start with http://"));
-    }
     let mut request = format!("CONNECT {server} HTTP/1.1\r\nHost: {server}\r\n");
     if let Some((login, _)) = proxy.authority().and_then(|it| it.as_str().rsplit_once('@')) {
         let login = STANDARD.encode(Vec::from_iter(percent_decode_str(login)));
@@ -147,6 +167,20 @@ mod tests {
             let expected = (!is_direct).then(|| Uri::from_static("http://proxy.example:3128"));
             assert_eq!(proxy, expected, "{server} with {list:?}");
         }
+    }
+
+    #[test]
+    fn only_https_to_a_server_outside_kubernetes_is_proxied() {
+        let select = |server: &str, proxy: &str| {
+            let variable = |name: &str| name.starts_with("HTTP").then(|| proxy.to_owned());
+            https_proxy_with(&server.parse().unwrap(), variable).map_err(|error| error.to_string())
+        };
+        assert!(select("https://a.example", "proxy.example").unwrap().is_some());
+        for direct in ["http://a.example", "https://minio:9000", "https://minio.iot.svc"] {
+            assert_eq!(select(direct, "proxy.example"), Ok(None), "{direct}");
+        }
+        let error = select("https://a.example", "socks5://ann:secret@proxy.example").unwrap_err();
+        assert_eq!(error, "HTTPS_PROXY must start with http://");
     }
 
     #[tokio::test]

@@ -6,16 +6,14 @@
 use std::net::IpAddr;
 
 use broker_extension::MODULE_BYTES_MAX;
-use http::{HeaderMap, Request, Response, StatusCode, header};
-use http_body_util::{BodyExt as _, Full, LengthLimitError, Limited};
-use hyper::body::Incoming;
+use http::{HeaderMap, StatusCode, header};
 use operator_core::kinds::Access;
 use operator_core::policy::Problem;
+use reqwest::Response;
 use url::{Host, Origin, Url};
 
 use super::failed;
-use crate::error_chain::with_causes;
-use crate::http_client::HttpClient;
+use crate::http_client;
 
 const REDIRECTS_MAX: usize = 5;
 const LINK_LOCAL: &str =
@@ -84,16 +82,15 @@ impl<'a> Web<'a> {
             let host = url.host_str().unwrap_or_default().to_owned();
             let at = |why: String| failed(format!("{host:.253}: {why}"));
             let authorization = authorization.filter(|_| url.origin() == first.origin());
-            let (head, body) =
-                self.send(&url, accept, authorization).await.map_err(at)?.into_parts();
-            let (status, headers) = (head.status, head.headers);
+            let response = self.send(&url, accept, authorization).await.map_err(at)?;
+            let (status, headers) = (response.status(), response.headers().clone());
             let location = headers.get(header::LOCATION).filter(|_| status.is_redirection());
             if let Some(next) = location.and_then(|next| url.join(next.to_str().ok()?).ok()) {
                 url = next;
                 continue;
             }
             let body = match status.is_success() {
-                true => read_body(body, bytes_max).await.map_err(at)?,
+                true => http_client::read_body(response, bytes_max).await.map_err(at)?.into(),
                 false => Vec::new(),
             };
             return Ok(Reply { url, status, headers, body });
@@ -120,36 +117,32 @@ impl<'a> Web<'a> {
         url: &Url,
         accept: &str,
         authorization: Option<&str>,
-    ) -> Result<Response<Incoming>, String> {
+    ) -> Result<Response, String> {
         self.check(url)?;
-        let deny = |address| is_link_local(address).then_some(LINK_LOCAL);
-        let client = |ca| HttpClient::external(url.as_str(), ca, deny);
-        let mut request = Request::get(url.as_str())
-            .header(header::ACCEPT, accept)
-            .header(header::USER_AGENT, "mqtt-operator");
-        if let Some(authorization) = authorization {
-            request = request.header(header::AUTHORIZATION, authorization);
-        }
-        let request = request.body(Full::default()).map_err(|error| with_causes(&error))?;
         let ca = self.access.ca.as_deref();
-        match client(ca)?.fetch(request.clone()).await {
+        match send_trusting(ca, url, accept, authorization).await {
             // A server with a private CA may redirect to an object store with a public one.
             Err(why) if ca.is_some() && url.origin() != self.origin => {
-                client(None)?.fetch(request).await.or(Err(why))
+                send_trusting(None, url, accept, authorization).await.or(Err(why))
             }
             result => result,
         }
     }
 }
 
-async fn read_body(body: Incoming, bytes_max: usize) -> Result<Vec<u8>, String> {
-    match Limited::new(body, bytes_max).collect().await {
-        Ok(body) => Ok(body.to_bytes().into()),
-        Err(error) if error.is::<LengthLimitError>() => {
-            Err(format!("the response exceeds the limit of {} MiB", bytes_max >> 20))
-        }
-        Err(error) => Err(with_causes(&*error)),
+async fn send_trusting(
+    ca: Option<&[u8]>,
+    url: &Url,
+    accept: &str,
+    authorization: Option<&str>,
+) -> Result<Response, String> {
+    let deny = |address| is_link_local(address).then_some(LINK_LOCAL);
+    let client = http_client::for_origin(url, ca, deny)?;
+    let mut request = client.get(url.clone()).header(header::ACCEPT, accept);
+    if let Some(authorization) = authorization {
+        request = request.header(header::AUTHORIZATION, authorization);
     }
+    request.send().await.map_err(http_client::describe)
 }
 
 fn address(url: &Url) -> Option<IpAddr> {

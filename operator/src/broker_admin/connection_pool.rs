@@ -1,9 +1,6 @@
-//! The operator's HTTP/1.1 client, for the admin API, S3, cloud credentials and modules. IO.
+//! Pooled HTTP/1.1 connections to brokers, over TLS. IO.
 //!
-//! It pools connections and follows no redirects. Its errors never contain a URL.
-
-pub(crate) mod dial;
-mod external;
+//! reqwest cannot use the streams of a [`Dial`], such as port-forwards.
 
 use std::collections::HashMap;
 use std::io;
@@ -21,7 +18,7 @@ use rustls::ClientConfig;
 use rustls_pki_types::ServerName;
 use tokio_rustls::TlsConnector;
 
-use dial::{Dial, Endpoint};
+use super::dial::{Dial, Endpoint};
 
 /// Pooled connections per server: as many as a browser uses at once.
 const CONNECTIONS_MAX: usize = 6;
@@ -34,7 +31,7 @@ type Connection = SendRequest<Full<Bytes>>;
 
 /// The step at which a request failed.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum HttpError {
+pub(super) enum HttpError {
     #[error(transparent)]
     Connect(io::Error),
     #[error(transparent)]
@@ -44,26 +41,21 @@ pub(crate) enum HttpError {
 }
 
 #[derive(Debug)]
-pub(crate) struct HttpClient {
-    /// `None` for plain HTTP.
-    tls: Option<Arc<ClientConfig>>,
-    pub(crate) dial: Arc<dyn Dial>,
+pub(super) struct ConnectionPool {
+    tls: Arc<ClientConfig>,
+    pub(super) dial: Arc<dyn Dial>,
     /// The timeout for connecting, and again for the TLS handshake.
     timeout: Duration,
     pool: Mutex<HashMap<Endpoint, Vec<(Connection, Instant)>>>,
 }
 
-impl HttpClient {
-    pub(crate) fn new(
-        tls: Option<Arc<ClientConfig>>,
-        dial: Arc<dyn Dial>,
-        timeout: Duration,
-    ) -> Self {
+impl ConnectionPool {
+    pub(super) fn new(tls: Arc<ClientConfig>, dial: Arc<dyn Dial>, timeout: Duration) -> Self {
         Self { tls, timeout: timeout + dial.detour(), dial, pool: Mutex::default() }
     }
 
     /// Sends on a pooled connection, or on a new one if there is none or the server has closed it.
-    pub(crate) async fn send(
+    pub(super) async fn send(
         &self,
         to: &Endpoint,
         request: Request<Full<Bytes>>,
@@ -81,18 +73,17 @@ impl HttpClient {
     }
 
     /// Opens a connection outside the pool.
-    pub(crate) async fn connect<B>(&self, to: &Endpoint) -> Result<SendRequest<B>, HttpError>
+    pub(super) async fn connect<B>(&self, to: &Endpoint) -> Result<SendRequest<B>, HttpError>
     where
         B: Body<Data = Bytes> + Send + 'static,
         B::Error: std::error::Error + Send + Sync + 'static,
     {
-        let mut stream = self.with_timeout(self.dial.dial(to)).await.map_err(HttpError::Connect)?;
-        if let Some(tls) = self.tls.clone() {
-            let failed = |error| HttpError::Handshake(broker_certificates::explain_io_error(error));
-            let name = ServerName::try_from(to.server_name.clone()).map_err(io::Error::other);
-            let secure = TlsConnector::from(tls).connect(name.map_err(failed)?, stream);
-            stream = Box::new(self.with_timeout(secure).await.map_err(failed)?);
-        }
+        let stream = self.with_timeout(self.dial.dial(to)).await.map_err(HttpError::Connect)?;
+        let failed = |error| HttpError::Handshake(broker_certificates::explain_io_error(error));
+        let name = ServerName::try_from(to.server_name.clone()).map_err(io::Error::other);
+        let secure =
+            TlsConnector::from(Arc::clone(&self.tls)).connect(name.map_err(failed)?, stream);
+        let stream = self.with_timeout(secure).await.map_err(failed)?;
         let (sender, connection) = handshake(TokioIo::new(stream)).await?;
         // The task ends with the connection or the sender, and the sender receives its error.
         tokio::spawn(connection);
