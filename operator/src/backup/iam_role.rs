@@ -5,13 +5,14 @@
 //! service is never used. The operator process itself never creates a [`Role`].
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use std::sync::Arc;
 
 use http::header;
 use jiff::{SignedDuration, Timestamp};
+use object_store::aws::AwsCredential;
 use operator_core::backup::{Failure, Reason};
 use parking_lot::Mutex;
 use reqwest::{Client, RequestBuilder};
-use rusty_s3::Credentials;
 use serde_json::Value;
 use url::{Host, Url, form_urlencoded};
 
@@ -76,13 +77,16 @@ impl Issuer {
     }
 
     /// Parses credentials and their expiry from an STS (XML) or agent (JSON) response.
-    fn parse_credentials(&self, answer: &str) -> Option<(Credentials, Timestamp)> {
+    fn parse_credentials(&self, answer: &str) -> Option<(Arc<AwsCredential>, Timestamp)> {
         let json: Value = serde_json::from_str(answer).unwrap_or_default();
         let field = |name| s3_http_retry::xml_element_text(answer, name).or(json[name].as_str());
         let token = field(if self.arn.is_some() { "SessionToken" } else { "Token" })?;
-        let keys =
-            Credentials::new_with_token(field("AccessKeyId")?, field("SecretAccessKey")?, token);
-        Some((keys, field("Expiration")?.parse().ok()?))
+        let keys = AwsCredential {
+            key_id: field("AccessKeyId")?.to_owned(),
+            secret_key: field("SecretAccessKey")?.to_owned(),
+            token: Some(token.to_owned()),
+        };
+        Some((keys.into(), field("Expiration")?.parse().ok()?))
     }
 }
 
@@ -117,7 +121,7 @@ pub(crate) struct Role {
     pub(super) account: String,
     issuer: Issuer,
     client: Client,
-    lease: Mutex<Option<(Credentials, Timestamp)>>,
+    lease: Mutex<Option<(Arc<AwsCredential>, Timestamp)>>,
 }
 
 impl Role {
@@ -133,7 +137,7 @@ impl Role {
     }
 
     /// Returns current credentials. If renewal fails, the old ones are used until they expire.
-    pub(super) async fn credentials(&self) -> Result<Credentials, Failure> {
+    pub(super) async fn credentials(&self) -> Result<Arc<AwsCredential>, Failure> {
         let lasting = |margin| {
             let lease = self.lease.lock().clone();
             lease.filter(|(_, end)| end.duration_since(Timestamp::now()) > margin).map(|l| l.0)
@@ -153,7 +157,7 @@ impl Role {
         s3_http_retry::with_retries(attempt).await
     }
 
-    async fn fetch_credentials(&self) -> Result<(Credentials, Timestamp), Failure> {
+    async fn fetch_credentials(&self) -> Result<(Arc<AwsCredential>, Timestamp), Failure> {
         let Issuer { url, token_file, .. } = &self.issuer;
         let service = url.origin().ascii_serialization();
         let missing = |cause| role_failure(Reason::CredentialsMissing, &self.account, cause);

@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use axum::extract::{DefaultBodyLimit, Query, State};
+use axum::extract::{DefaultBodyLimit, State};
 use axum::response::{IntoResponse as _, Response};
 use bytes::Bytes;
 use clap::{Args as _, FromArgMatches as _};
@@ -16,6 +16,7 @@ use serde_json::json;
 
 use super::iam_role::{Issuer, Role};
 use super::job::{self, JobArgs};
+use super::s3_test::upload_response;
 use super::store::ArchiveStore;
 
 const ARN: &str = "arn:aws:iam::1:role/a+b&c";
@@ -37,7 +38,6 @@ struct Aws {
 
 async fn answer(
     State(aws): State<Arc<Mutex<Aws>>>,
-    Query(query): Query<HashMap<String, String>>,
     uri: Uri,
     headers: HeaderMap,
     body: Bytes,
@@ -51,9 +51,8 @@ async fn answer(
             form["WebIdentityToken"].to_string()
         }
         _ => {
-            aws.signed.push(query["X-Amz-Security-Token"].clone());
-            let upload = r#"<InitiateMultipartUploadResult xmlns="s3"><UploadId>u</UploadId></InitiateMultipartUploadResult>"#;
-            return ([("etag", "e")], upload).into_response();
+            aws.signed.push(headers["x-amz-security-token"].to_str().unwrap().to_owned());
+            return upload_response(&uri);
         }
     };
     if let Some(refusal) = aws.refusals.pop() {

@@ -14,6 +14,7 @@ pub mod manual;
 mod packs;
 mod s3;
 mod s3_http_retry;
+mod s3_transport;
 pub(crate) mod store;
 pub(crate) mod tasks;
 

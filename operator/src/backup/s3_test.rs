@@ -1,13 +1,12 @@
 //! Tests against a loopback mock with the rules of Amazon S3 that MinIO does not enforce.
 
-use std::collections::HashMap;
 use std::sync::Arc;
 
-use axum::extract::{DefaultBodyLimit, Query, State};
+use axum::extract::{DefaultBodyLimit, State};
 use axum::response::{IntoResponse as _, Response};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use bytes::Bytes;
-use http::{HeaderMap, Method, StatusCode};
+use http::{HeaderMap, Method, StatusCode, Uri};
 use md5::{Digest as _, Md5};
 use operator_core::backup::Reason;
 use operator_core::user::SecretData;
@@ -23,19 +22,39 @@ struct Amazon {
     errors: Vec<Option<(u16, &'static str)>>,
     /// The size of each accepted upload.
     stored: Vec<usize>,
+    /// The body of each of the next responses to `GET`, in reverse order.
+    documents: Vec<String>,
+    /// The method and the target of each request.
+    requests: Vec<String>,
+}
+
+/// The response to a step of an upload. It has no XML namespace.
+pub(super) fn upload_response(uri: &Uri) -> Response {
+    let xml = match uri.query() {
+        Some("uploads=") => {
+            "<InitiateMultipartUploadResult><UploadId>u</UploadId></InitiateMultipartUploadResult>"
+        }
+        Some("uploadId=u") => {
+            "<CompleteMultipartUploadResult><ETag>e</ETag></CompleteMultipartUploadResult>"
+        }
+        _ => "",
+    };
+    ([("etag", "e")], xml).into_response()
 }
 
 async fn answer(
     State(amazon): State<Arc<Mutex<Amazon>>>,
-    Query(query): Query<HashMap<String, String>>,
+    uri: Uri,
     method: Method,
     headers: HeaderMap,
     body: Bytes,
 ) -> Response {
-    let is_signed = |name: &str| query["X-Amz-SignedHeaders"].split(';').any(|it| it == name);
+    let signed = headers["authorization"].to_str().unwrap().split_once("SignedHeaders=").unwrap().1;
+    let is_signed = |name: &str| signed.split([';', ',']).any(|it| it == name);
     let needs_signature = |name: &&str| *name == "content-md5" || name.starts_with("x-amz-");
     let md5 = BASE64_STANDARD.encode(Md5::digest(&body));
     let mut amazon = amazon.lock();
+    amazon.requests.push(format!("{method} {uri}"));
     let error = if !headers.keys().map(|it| it.as_str()).filter(needs_signature).all(is_signed) {
         Some((403, "AccessDenied"))
     } else if method == Method::PUT && headers.get("content-md5").is_none_or(|it| *it != *md5) {
@@ -48,13 +67,15 @@ async fn answer(
         return (StatusCode::from_u16(status).unwrap(), text).into_response();
     }
     amazon.stored.extend((method == Method::PUT).then_some(body.len()));
-    let upload = r#"<InitiateMultipartUploadResult xmlns="s3"><UploadId>u</UploadId></InitiateMultipartUploadResult>"#;
-    ([("etag", "e")], upload).into_response()
+    match method {
+        Method::GET => amazon.documents.pop().unwrap().into_response(),
+        _ => upload_response(&uri),
+    }
 }
 
 async fn start(errors: &[Option<(u16, &'static str)>]) -> (Arc<Mutex<Amazon>>, ArchiveStore) {
     let errors = errors.iter().rev().copied().collect();
-    let amazon = Arc::new(Mutex::new(Amazon { errors, stored: Vec::new() }));
+    let amazon = Arc::new(Mutex::new(Amazon { errors, ..Amazon::default() }));
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let endpoint = format!("http://{}", listener.local_addr().unwrap());
     let routes = axum::Router::new().fallback(answer).layer(DefaultBodyLimit::disable());
@@ -93,4 +114,63 @@ async fn a_denial_is_final_and_a_server_error_is_retried_twice() {
         assert_eq!(store.remove("a.backup").await.unwrap_err().reason, reason);
         assert!(amazon.lock().errors.is_empty());
     }
+}
+
+/// One page of a listing. `attributes` are those of the root element.
+fn listing(attributes: &str, key: &str, next: &str) -> String {
+    format!(
+        "<?xml version='1.0'?><ListBucketResult{attributes}><Contents><Key>{key}</Key><ETag>e</ETag>\
+         <LastModified>2026-01-01T00:00:00Z</LastModified><Size>1</Size></Contents>\
+         <NextContinuationToken>{next}</NextContinuationToken></ListBucketResult>"
+    )
+}
+
+#[tokio::test]
+async fn the_pages_of_a_listing_may_have_any_xml_namespace_or_none() {
+    let (amazon, store) = start(&[]).await;
+    amazon.lock().documents = vec![
+        listing("", "packs/c", ""),
+        listing(" xmlns='http://doc.s3.amazonaws.com/2006-03-01'", "packs/b", "3"),
+        listing(" xmlns='http://s3.amazonaws.com/doc/2006-03-01/'", "packs/a", "2"),
+    ];
+    assert_eq!(store.list_in("packs").await.unwrap(), ["a", "b", "c"]);
+    assert!(amazon.lock().requests[2].starts_with("GET /b?continuation-token=3&"));
+}
+
+#[tokio::test]
+async fn an_unusable_listing_fails_with_advice_and_is_not_quoted() {
+    let (amazon, store) = start(&[]).await;
+    for (document, advice) in [
+        ("<html><p>echo</p></html>".to_owned(), "not a valid S3 response"),
+        (listing("", "a", "").replace(">1<", ">echo<"), "not a valid S3 response"),
+        (listing("", "echo//a", ""), "remove that object"),
+    ] {
+        amazon.lock().documents = vec![document];
+        let message = store.list().await.unwrap_err().message;
+        assert!(message.contains(advice) && !message.contains("echo"), "{message}");
+    }
+}
+
+#[tokio::test]
+async fn a_denial_names_the_missing_permission_and_aborts_the_upload() {
+    let denied = Some((403, "AccessDenied"));
+    let (amazon, store) = start(&[denied, denied, denied, None, denied]).await;
+    for (failure, permission) in [
+        (store.list().await.err(), "s3:ListBucket"),
+        (store.read("a").await.err(), "s3:GetObject"),
+        (store.remove("a").await.err(), "s3:DeleteObject"),
+        (store.write("a", once("archive")).await.err(), "s3:PutObject"),
+    ] {
+        let message = failure.unwrap().message;
+        assert!(message.ends_with(&format!("{permission} on the bucket")), "{message}");
+    }
+    assert_eq!(amazon.lock().requests.last().unwrap(), "DELETE /b/a?uploadId=u");
+}
+
+#[test]
+fn a_secret_without_keys_is_rejected_instead_of_falling_back_to_other_credentials() {
+    let s3 = json!({"endpoint": "http://localhost", "bucket": "b", "credentialsSecretRef": {"name": "keys"}});
+    let destination = serde_json::from_value(json!({"s3": s3})).unwrap();
+    let opened = ArchiveStore::open(&destination, "".into(), |_| None, None);
+    assert_eq!(opened.err().unwrap().reason, Reason::CredentialsMissing);
 }
