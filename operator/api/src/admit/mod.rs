@@ -97,7 +97,7 @@ impl Admission {
             refusals.dedup();
             return Err(refusals);
         }
-        serde_json::from_value(manifest)
+        K::deserialize(&manifest)
             .map_err(|error| vec![Refusal { path: String::new(), message: error.to_string() }])
     }
 }

@@ -123,7 +123,7 @@ pub fn admit(s3: &S3, name: &str, account: Option<&ServiceAccount>) -> Result<()
 }
 
 fn from_json<K: DeserializeOwned + Default>(object: Value) -> K {
-    serde_json::from_value(object).unwrap_or_default()
+    K::deserialize(&object).unwrap_or_default()
 }
 
 fn labels(cluster: &str) -> Value {

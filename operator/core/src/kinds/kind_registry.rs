@@ -147,7 +147,7 @@ impl Kind {
             api: api::Kind::of::<K>(),
             record: <K::Record as records::Kind>::KIND,
             traits: K::TRAITS,
-            parse: |json| Ok(Box::new(Arc::new(serde_json::from_value::<K>(json)?))),
+            parse: |json| Ok(Box::new(Arc::new(K::deserialize(&json)?))),
         }
     }
 
@@ -273,7 +273,7 @@ impl<K: Declared> AnyObject for Arc<K> {
 
 /// A kind's own status as a [`Status`], or the reverse.
 fn convert_status<T: Default + DeserializeOwned>(status: &impl Serialize) -> T {
-    serde_json::from_value(json!(status)).unwrap_or_default()
+    T::deserialize(&json!(status)).unwrap_or_default()
 }
 
 impl dyn AnyObject {

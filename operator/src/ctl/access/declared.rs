@@ -10,10 +10,11 @@ use broker_core::engine::EngineConfig;
 use broker_policy::external_user::ExternalUser;
 use broker_policy::{Explanation, Policy};
 use kube::ResourceExt as _;
-use operator_api::{AccessObject as _, MqttAcl, MqttCluster, MqttUser};
+use operator_api::{AccessObject as _, MqttAcl, MqttCluster, MqttClusterSpec, MqttUser};
 use operator_core::cluster::configuration::{Placement, render};
 use operator_core::cluster::{ClusterFacts, ValidatedCluster, validate};
 use operator_core::policy::{CompiledPolicy, Compiler, PolicyInput, UserCredential, UserInput};
+use serde::Deserialize as _;
 use serde_json::json;
 
 use crate::local::manifest::{Diagnostic, Identity, Kind, Loader, ManifestObject, Objects};
@@ -109,7 +110,7 @@ impl Declared {
 
     /// Compiles a cluster's policy. A cluster without a manifest has the default settings.
     pub(super) fn policy(&self, cluster: &Identity) -> Result<DeclaredPolicy> {
-        let spec = serde_json::from_value(json!({"version": env!("CARGO_PKG_VERSION")}))?;
+        let spec = MqttClusterSpec::deserialize(&json!({"version": env!("CARGO_PKG_VERSION")}))?;
         let mut assumed = MqttCluster::new(&cluster.name, spec);
         assumed.metadata.namespace = Some(cluster.namespace.clone());
         let mut objects =

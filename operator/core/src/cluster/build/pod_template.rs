@@ -1,6 +1,7 @@
 //! Validates `spec.podTemplate` and merges it into the generated pod template. Pure.
 
 use k8s_openapi::api::core::v1::PodTemplateSpec;
+use serde::Deserialize as _;
 use serde_json::{Map, Value};
 
 use crate::cluster::names::{INSTANCE_LABEL, MANAGED_BY_LABEL, NAME_LABEL};
@@ -17,7 +18,7 @@ pub fn check_overlay(overlay: &Map<String, Value>) -> Vec<Problem> {
     }
     let problem = |message: String| Problem::new(ProblemReason::InvalidPodTemplate, message);
     let overlay = Value::Object(overlay.clone());
-    let template: PodTemplateSpec = match serde_json::from_value(with_containers(overlay.clone())) {
+    let template = match PodTemplateSpec::deserialize(&with_containers(overlay.clone())) {
         Ok(template) => template,
         Err(error) => {
             return vec![problem(format!("podTemplate is not a valid pod template: {error}"))];
@@ -117,7 +118,7 @@ pub fn merge_overlay(template: PodTemplateSpec, overlay: &Map<String, Value>) ->
     }
     let mut merged = serde_json::to_value(&template).unwrap_or_default();
     merge(&mut merged, &Value::Object(overlay.clone()));
-    serde_json::from_value(merged).unwrap_or(template)
+    PodTemplateSpec::deserialize(&merged).unwrap_or(template)
 }
 
 fn merge(value: &mut Value, overlay: &Value) {
