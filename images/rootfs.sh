@@ -10,7 +10,8 @@ binary=${1:?usage: images/rootfs.sh BINARY DIR} root=${2:?usage: images/rootfs.s
 umask 022
 rm -rf "$root"
 mkdir -p "$root"/{usr/local/bin,etc/ssl/certs,tmp,var/lib/dunlin}
-install -m 755 "$binary" "$root/usr/local/bin/$(basename "$binary")"
+# Symbol names would be up to half of the image.
+install -m 755 --strip --strip-program "${cross%gcc}strip" "$binary" "$root/usr/local/bin/$(basename "$binary")"
 
 # The loader and each library. The image has no ld.so.cache, so the libraries go beside libc, where the loader searches by default.
 if [ -z "$cross" ]; then
