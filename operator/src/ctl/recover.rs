@@ -48,8 +48,7 @@ pub(super) async fn recover(session: &Session, args: &RecoverArgs) -> Result<Com
         // Brokers may have returned during the prompt.
         plan_recovery(&brokers).await?;
     }
-    let mut request = RecoverRequest::default();
-    request.confirm = Some(survivor.node_id);
+    let request = RecoverRequest { confirm: Some(survivor.node_id) };
     let done: Recovery =
         brokers.post_json(brokers.by_name(&survivor.name)?, path::RECOVER, &request).await?;
     let line = format!(

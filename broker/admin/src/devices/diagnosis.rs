@@ -246,8 +246,7 @@ mod tests {
 
     #[test]
     fn no_device_is_called_healthy_while_a_full_disk_hides_refusals() {
-        let mut device = Device::default();
-        device.online = true;
+        let device = Device { online: true, ..Device::default() };
         assert_eq!(verdict(device.clone(), false), Some(DeviceVerdict::Healthy));
         assert_eq!(verdict(device, true), Some(DeviceVerdict::Unknown));
     }

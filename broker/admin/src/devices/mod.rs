@@ -153,8 +153,7 @@ async fn describe(
     let mut device = context.raft.state().device(&name);
     update(&context, &actor, device.as_mut_slice(), true).await?;
     if device.is_none() {
-        let mut query = DeviceQuery::default();
-        query.username = Some(name.clone());
+        let query = DeviceQuery { username: Some(name.clone()), ..DeviceQuery::default() };
         user_devices = find(&context, &actor, query, None, BATCH_MAX).await?.0;
         user_devices.sort_by_key(diagnosis::urgency);
         user_devices.truncate(USER_DEVICES_MAX);

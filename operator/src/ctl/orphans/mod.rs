@@ -72,10 +72,12 @@ async fn list(secrets: Secrets<'_>) -> Result<CommandOutput> {
     });
     let (retention, now) = (retention(&cluster.spec.broker_config), Timestamp::now());
     for kept in credentials.values().filter(|it| it.is_restorable(retention, now)) {
-        let mut orphan = Orphan::default();
-        orphan.name = format!("{CREDENTIALS}{}", kept.username);
-        orphan.orphaned_at = kept.deleted_at.as_second();
-        orphan.expires_at = kept.expires_at(retention).as_second();
+        let orphan = Orphan {
+            name: format!("{CREDENTIALS}{}", kept.username),
+            orphaned_at: kept.deleted_at.as_second(),
+            expires_at: kept.expires_at(retention).as_second(),
+            ..Orphan::default()
+        };
         orphans.push(orphan);
     }
     orphans.sort_by(|a, b| (&a.name, a.orphaned_at).cmp(&(&b.name, b.orphaned_at)));

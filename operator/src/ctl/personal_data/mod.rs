@@ -156,8 +156,10 @@ impl Inventory {
         if status.cluster_feature_level < DEVICES_LEVEL {
             return Ok(Vec::new());
         }
-        let mut query = broker_admin_api::DeviceQuery::default();
-        query.username = Some(self.request.username.clone());
+        let query = broker_admin_api::DeviceQuery {
+            username: Some(self.request.username.clone()),
+            ..Default::default()
+        };
         Ok(super::devices::list_devices(&self.brokers, &self.newest, query, usize::MAX)
             .await?
             .devices)

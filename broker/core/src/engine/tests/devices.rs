@@ -298,8 +298,7 @@ fn the_last_message_is_remembered_beside_the_last_packet() {
         (Some(published), published + HOUR)
     );
     assert_eq!(device.refusal, None, "a stored message is not a refusal");
-    let mut query = DeviceQuery::default();
-    query.not_published_for_seconds = 3_000;
+    let query = DeviceQuery { not_published_for_seconds: 3_000, ..DeviceQuery::default() };
     assert_eq!(rig.found(&query), ["pump"]);
 }
 
