@@ -29,7 +29,7 @@ fn params(name: &str) -> CertificateParams {
 
 impl Ca {
     pub(crate) fn root(name: &str) -> Self {
-        let (mut params, key) = (params(name), KeyPair::generate().unwrap());
+        let (mut params, key) = (params(name), generate_key());
         valid(&mut params, start() - DAY, start() + DAY * 3_650);
         Self { pem: params.self_signed(&key).unwrap().pem(), params, key }
     }
@@ -37,7 +37,7 @@ impl Ca {
     pub(crate) fn issue(&self, name: &str, change: impl FnOnce(&mut CertificateParams)) -> Self {
         let mut params = params(name);
         change(&mut params);
-        self.sign(params, KeyPair::generate().unwrap())
+        self.sign(params, generate_key())
     }
 
     /// The same name and key, for two years.
@@ -85,4 +85,9 @@ impl Ca {
 pub(crate) fn put(data: &mut SecretData, purpose: Purpose, ca: &Ca) {
     data.insert(format!("{purpose}.crt"), ca.pem.trim_end().into());
     data.insert(format!("{purpose}.key"), ca.key.serialize_pem().into_bytes());
+}
+
+/// ring verifies a P-256 signature far faster than one of rcgen's default curve, P-384.
+fn generate_key() -> KeyPair {
+    KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap()
 }
