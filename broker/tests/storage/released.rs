@@ -209,7 +209,8 @@ fn the_state_and_the_metrics_of_the_previous_version_survive_an_upgrade() {
 
 #[test]
 fn the_stored_data_directories_of_earlier_feature_levels_open() {
-    for (commit, level) in [("ad1a832", 5), ("c220a5f", 6), ("9552b96", 7), ("49588a8", 9)] {
+    let commits = ["ad1a832", "c220a5f", "9552b96", "49588a8", "408e42a"];
+    for (level, commit) in [5, 6, 7, 9, 10].into_iter().zip(commits) {
         let (mut broker, directory) = (Broker::start(), tempfile::tempdir().unwrap());
         broker.process.kill();
         test_kit::unpack(&format!("{commit}-data"), directory.path());

@@ -6,7 +6,6 @@ use std::path::Path;
 use anyhow::{Context, Result, ensure};
 use e2e::backup_manifests::{backup_manifest, cluster_manifest};
 use e2e::local::LocalUp;
-use e2e::subprocess::run;
 use serde_json::{Value, json};
 use test_servers::{Minio, PASSWORD, manifest};
 
@@ -126,11 +125,6 @@ async fn restores_from(site: &Site, volume: &Path) -> Result<()> {
 #[test]
 fn the_packs_of_the_previous_version_are_restored() -> Result<()> {
     let Some(previous) = test_kit::previous("mqtt-operator") else { return Ok(()) };
-    let version = run(&previous.to_string_lossy(), &["--version"])?;
-    // Packs were introduced in 0.3.0.
-    if [" 0.1.0", " 0.2.0"].iter().any(|older| version.contains(older)) {
-        return Ok(());
-    }
     at_a_site(async |site| {
         put_stream(site)?;
         put_cluster(site, json!("New"))?;
@@ -148,9 +142,18 @@ fn the_packs_of_the_previous_version_are_restored() -> Result<()> {
     })
 }
 
+fn stored_packs_are_restored(commit: &str) -> Result<()> {
+    let volume = tempfile::tempdir()?;
+    test_kit::unpack(&format!("{commit}-packs"), volume.path());
+    at_a_site(async |site| restores_from(site, volume.path()).await)
+}
+
 #[test]
 fn the_packs_that_were_stored_at_feature_level_9_are_restored() -> Result<()> {
-    let volume = tempfile::tempdir()?;
-    test_kit::unpack("49588a8-packs", volume.path());
-    at_a_site(async |site| restores_from(site, volume.path()).await)
+    stored_packs_are_restored("49588a8")
+}
+
+#[test]
+fn the_packs_that_were_stored_at_feature_level_10_are_restored() -> Result<()> {
+    stored_packs_are_restored("408e42a")
 }

@@ -162,6 +162,11 @@ fn data_stored_at_feature_level_9_opens() -> Result<()> {
 }
 
 #[test]
+fn data_stored_at_feature_level_10_opens() -> Result<()> {
+    stored_opens("408e42a", true)
+}
+
+#[test]
 fn the_state_backup_and_archive_of_the_previous_version_open() -> Result<()> {
     let previous = test_kit::previous("mqtt-operator");
     let (Some(previous), true) = (previous, test_kit::has(&["curl"])) else { return Ok(()) };
