@@ -34,9 +34,7 @@ pub(super) fn upload_response(uri: &Uri) -> Response {
         Some("uploads=") => {
             "<InitiateMultipartUploadResult><UploadId>u</UploadId></InitiateMultipartUploadResult>"
         }
-        Some("uploadId=u") => {
-            "<CompleteMultipartUploadResult><ETag>e</ETag></CompleteMultipartUploadResult>"
-        }
+        Some("uploadId=u") => "<CompleteMultipartUploadResult/>",
         _ => "",
     };
     ([("etag", "e")], xml).into_response()
@@ -135,6 +133,16 @@ async fn the_pages_of_a_listing_may_have_any_xml_namespace_or_none() {
     ];
     assert_eq!(store.list_in("packs").await.unwrap(), ["a", "b", "c"]);
     assert!(amazon.lock().requests[2].starts_with("GET /b?continuation-token=3&"));
+}
+
+#[tokio::test]
+async fn a_listing_may_have_any_date_or_none() {
+    let (amazon, store) = start(&[]).await;
+    let date = "<LastModified>2026-01-01T00:00:00Z</LastModified>";
+    for other in ["", "<LastModified/>", "<LastModified>1 Jan 2026</LastModified>"] {
+        amazon.lock().documents = vec![listing("", "packs/a", "").replace(date, other)];
+        assert_eq!(store.list_in("packs").await.unwrap(), ["a"]);
+    }
 }
 
 #[tokio::test]

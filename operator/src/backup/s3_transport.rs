@@ -104,7 +104,7 @@ impl Transport {
             if permission == LIST && !text.contains("ListBucketResult") {
                 return Err((not_s3_failure(&self.spec), 0));
             }
-            text.into()
+            with_unused_fields(&text).into()
         };
         let mut response = HttpResponse::new(body);
         (*response.status_mut(), *response.headers_mut()) = (status, headers);
@@ -160,6 +160,18 @@ impl Transport {
         let message = format!("{} refused {right} with {status} ({code}): {advice}", self.spec);
         (reason.with_message(message), s3_http_retry::retries_for(status, &code))
     }
+}
+
+/// Replaces the date of each listed object and the ETag of a completed upload. Backups use neither,
+/// but the library rejects a response that omits one, or has a date in another format.
+fn with_unused_fields(response: &str) -> String {
+    if response.contains("<CompleteMultipartUploadResult") {
+        return "<CompleteMultipartUploadResult><ETag/></CompleteMultipartUploadResult>".into();
+    }
+    response
+        .replace("<LastModified", "<Unused")
+        .replace("</LastModified", "</Unused")
+        .replace("<Contents>", "<Contents><LastModified>1970-01-01T00:00:00Z</LastModified>")
 }
 
 /// The IAM permission that a request needs.
