@@ -230,7 +230,7 @@ fn a_stand_alone_broker_keeps_its_sessions_and_messages_and_can_edit_its_old_rec
 
 #[test]
 fn data_directories_of_released_standalone_brokers_open() {
-    for version in ["8f80ee7", "d37022e", "b0e0da6", "ad1a832", "49588a8", "408e42a"] {
+    for version in ["8f80ee7", "d37022e", "b0e0da6", "ad1a832", "0f1eac1", "49588a8", "408e42a"] {
         let broker = Mosquitto::new();
         test_kit::unpack(&format!("{version}-alone"), broker.directory.path());
         takes_up(broker);

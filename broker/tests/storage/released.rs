@@ -209,8 +209,8 @@ fn the_state_and_the_metrics_of_the_previous_version_survive_an_upgrade() {
 
 #[test]
 fn the_stored_data_directories_of_earlier_feature_levels_open() {
-    let commits = ["ad1a832", "c220a5f", "9552b96", "49588a8", "408e42a"];
-    for (level, commit) in [5, 6, 7, 9, 10].into_iter().zip(commits) {
+    let commits = ["ad1a832", "c220a5f", "9552b96", "0f1eac1", "49588a8", "408e42a"];
+    for (level, commit) in (5..).zip(commits) {
         let (mut broker, directory) = (Broker::start(), tempfile::tempdir().unwrap());
         broker.process.kill();
         test_kit::unpack(&format!("{commit}-data"), directory.path());

@@ -157,6 +157,11 @@ fn data_stored_at_feature_level_5_opens() -> Result<()> {
 }
 
 #[test]
+fn data_stored_at_feature_level_8_opens() -> Result<()> {
+    stored_opens("0f1eac1", true)
+}
+
+#[test]
 fn data_stored_at_feature_level_9_opens() -> Result<()> {
     stored_opens("49588a8", true)
 }
