@@ -6,3 +6,4 @@ mod controllers;
 mod health;
 mod lease;
 mod local_platform;
+mod stored_objects;
