@@ -3012,7 +3012,7 @@ spec:
                       rule: "self == 1 || (self >= 3 && self <= 15)"
                 resources:
                   default: {}
-                  description: "The broker container's requests and limits. Unspecified `cpu` and `memory` default to\nrequests of 100m and 256Mi, unless an operator before 0.2.0 created the cluster."
+                  description: "The broker container's requests and limits. Unspecified `cpu` and `memory` default to\nrequests of 100m and 256Mi."
                   properties:
                     limits:
                       additionalProperties:

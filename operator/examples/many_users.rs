@@ -154,7 +154,7 @@ async fn set_up_cluster(client: &Client, namespace: &str) -> anyhow::Result<()> 
     create_namespace(client, namespace).await;
     let params = PostParams::default();
     let cluster: MqttCluster = serde_json::from_value(json!({"metadata": {"name": "fleet"},
-        "spec": {"version": "0.1.0", "replicas": 1}}))?;
+        "spec": {"version": "0.5.0", "replicas": 1}}))?;
     Api::namespaced(client.clone(), namespace).create(&params, &cluster).await?;
     let acl: MqttAcl = serde_json::from_value(json!({"metadata": {"name": "all"}, "spec": {
         "clusterRef": {"name": "fleet"}, "subjects": [{"users": {}}],

@@ -3,13 +3,13 @@
 use k8s_openapi::api::core::v1::ConfigMap;
 use kube::Resource;
 use operator_api::{MqttAcl, MqttBackup, MqttCluster, MqttUser, each_declared};
-use operator_core::cluster::accepted_spec;
+use operator_core::cluster::{accepted_spec, supported_versions};
 use operator_core::lenient_decode::{decode, unreadable};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
-const RELEASES: [&str; 1] = ["408e42a"];
+const RELEASES: [&str; 2] = ["49588a8", "408e42a"];
 
 /// The objects of each release and each way to apply a manifest.
 fn stored_namespaces() -> Vec<Vec<Value>> {
@@ -79,5 +79,14 @@ fn a_cluster_of_an_earlier_release_keeps_its_accepted_spec() {
         let config: ConfigMap = decode(find(&objects, "ConfigMap", "fleet-config")).unwrap();
         let accepted = accepted_spec::last_accepted(&cluster, &config).expect("an accepted spec");
         assert_eq!(accepted.spec, cluster.spec);
+    }
+}
+
+#[test]
+fn only_a_cluster_of_the_previous_release_is_managed() {
+    for objects in stored_namespaces() {
+        let cluster: MqttCluster = decode(find(&objects, "MqttCluster", "fleet")).unwrap();
+        let checked = supported_versions::check_running(&cluster);
+        assert_eq!(checked.is_ok(), cluster.spec.version == "0.4.0", "{checked:?}");
     }
 }

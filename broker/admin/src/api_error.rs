@@ -113,7 +113,6 @@ impl From<RecordsError> for ApiError {
     fn from(error: RecordsError) -> Self {
         let reason = match error {
             RecordsError::Propose(error) => return error.into(),
-            RecordsError::FeatureLevel { .. } => Reason::FeatureLevelTooLow,
             RecordsError::Owned(_) => Reason::OwnedByAnother,
             RecordsError::Invalid { .. } => Reason::InvalidField,
             RecordsError::Contended | RecordsError::DiskFull => Reason::Overloaded,

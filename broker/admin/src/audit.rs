@@ -5,7 +5,6 @@ use axum::extract::Query;
 use axum::extract::rejection::QueryRejection;
 use broker_admin_api::AdminRole::Operator;
 use broker_admin_api::{AuditPage, AuditQuery, Reason, path};
-use broker_core::cluster_state::Feature;
 use broker_process::blocking::spawn_blocking;
 use broker_process::wall_clock;
 use broker_records::audit::{AuditEntry, Event, Trail};
@@ -14,7 +13,6 @@ use super::api_error::ApiError;
 use super::route_definition::{Answer, Route, get};
 use super::{AdminContext, paging};
 use broker_cluster::records::to_audit_line;
-use broker_cluster::records::{Records, RecordsError};
 
 pub(super) fn routes() -> Vec<Route> {
     vec![get(Operator, path::AUDIT, list, "Lists audit trail entries.")]
@@ -30,14 +28,8 @@ async fn list(
         query.limit.unwrap_or(AuditQuery::LIMIT_MAX),
         AuditQuery::LIMIT_MAX,
     )?;
-    let trail = records_with_audit(&context)?.watch_audit_trail().borrow().clone();
+    let trail = context.records.watch_audit_trail().borrow().clone();
     Ok(Json(spawn_blocking(move || page(&trail, &query, limit)).await?))
-}
-
-/// Fails if the cluster's feature level does not support the audit trail.
-pub(super) fn records_with_audit(context: &AdminContext) -> Result<&Records, ApiError> {
-    RecordsError::require_feature(Feature::OwnedRecords, *context.raft.feature_level().borrow())?;
-    Ok(&context.records)
 }
 
 fn page(trail: &Trail, query: &AuditQuery, limit: usize) -> AuditPage {

@@ -4,9 +4,8 @@ use std::cmp::Reverse;
 
 use axum::Json;
 use broker_admin_api::AdminRole::{Operator, Viewer};
-use broker_admin_api::{BanChanged, BanList, BanRequest, BanSummary, Reason, UnbanRequest, path};
+use broker_admin_api::{BanChanged, BanList, BanRequest, BanSummary, UnbanRequest, path};
 use broker_core::bans::Ban;
-use broker_core::cluster_state::Feature;
 use broker_policy::{Edit, Policy, Record, RecordKey};
 use broker_records::{Kind as _, Owner};
 
@@ -54,15 +53,6 @@ async fn ban(Call(context, actor, body): Call<BanRequest>) -> Answer<BanChanged>
     context.raft.wait_time_known().await?;
     let (now, offset) = date_and_offset(&context);
     let ban = Ban::new(kind, &value, until, reason, now).map_err(invalid)?.with_offset(offset);
-    let level = *context.raft.feature_level().borrow();
-    if !Feature::Bans.is_enabled_at(level) {
-        let message = format!(
-            "bans need feature level {}, and the cluster is at {level}: finish the upgrade of all \
-             brokers, and remove cluster.feature_level_max if it is set",
-            Feature::Bans.level()
-        );
-        return Err(ApiError::new(Reason::FeatureLevelTooLow, message));
-    }
     let changed =
         record_edits::commit(&context, &actor, |policy| plan_ban(policy, &ban, now, offset))
             .await?;

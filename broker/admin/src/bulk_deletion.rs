@@ -17,7 +17,7 @@ use serde::{Deserialize, Serialize};
 
 use super::api_error::ApiError;
 use super::messages::convert::check_filter;
-use super::messages::{audit, require_deletion_level, retained};
+use super::messages::{audit, retained};
 use super::peer_query::{PeerQuery, QueryHandler, query_all};
 use super::record_edits::invalid;
 use super::route_definition::{Answer, Call, Route, post};
@@ -68,7 +68,6 @@ async fn delete_retained(
 ) -> Answer<BulkDeleted> {
     let RetainedDeletion { filter, search, confirmed, .. } = body;
     check_filter(filter.as_deref())?;
-    require_deletion_level(&context)?;
     let terms = [&filter, &search].into_iter().flatten().map(|it| format!(" {:?}", truncate(it)));
     let (terms, store, now) =
         (String::from_iter(terms), context.raft.retained(), context.raft.now());
@@ -103,7 +102,6 @@ async fn delete_retained(
 async fn delete_sessions(
     Call(context, actor, body): Call<SessionDeletion>,
 ) -> Answer<Gathered<BulkDeleted>> {
-    require_deletion_level(&context)?;
     let (term, connected) = (body.search.clone().unwrap_or_default(), Some(false));
     let limit = if body.confirmed.is_none() { 1 } else { ClientQuery::LIMIT_MAX };
     let query = ClientQuery { search: body.search, connected, limit, ..ClientQuery::default() };

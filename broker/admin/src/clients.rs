@@ -317,7 +317,7 @@ async fn delete(
     task.await?
 }
 
-/// Deletes a durable session. Any attached connection is closed, even on an older broker.
+/// Deletes a durable session. Any attached connection is closed.
 async fn discard_durable(context: &AdminContext, client_id: &str) -> Result<(), ApiError> {
     let mut operation = Vec::new();
     let _ = Operation::Discard { client_id }.encode(&mut operation);

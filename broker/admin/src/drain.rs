@@ -20,11 +20,7 @@ pub(super) fn routes() -> Vec<Route> {
     ]
 }
 
-async fn start_drain(Call(context, actor, mut request): Call<DrainRequest>) -> Answer<DrainStatus> {
-    // The 0.1.0 plugin forwards `rollout.clientsMovedPerSecond`, whose default is 0.
-    if request.clients_per_second == 0 {
-        request.clients_per_second = DrainRequest::CLIENTS_PER_SECOND_DEFAULT;
-    }
+async fn start_drain(Call(context, actor, request): Call<DrainRequest>) -> Answer<DrainStatus> {
     check(&request)?;
     let drain = request.enabled.then(|| Drain {
         clients_per_second: request.clients_per_second,

@@ -7,9 +7,7 @@ use broker_policy::{Edit, Policy};
 use broker_process::blocking::spawn_blocking;
 use broker_process::wall_clock;
 use broker_records::Owner;
-use broker_revocation::{
-    ListChanges, ListQuery, REVOCATION_LEVEL, RevokeRequest, Revoked, SHARD_COUNT, Shard,
-};
+use broker_revocation::{ListChanges, ListQuery, RevokeRequest, Revoked, SHARD_COUNT, Shard};
 
 use super::api_error::ApiError;
 use super::paging;
@@ -25,14 +23,6 @@ pub(super) fn routes() -> Vec<Route> {
 }
 
 async fn revoke(Call(context, actor, request): Call<RevokeRequest>) -> Answer<Revoked> {
-    let level = u32::from(*context.raft.feature_level().borrow());
-    if level < REVOCATION_LEVEL {
-        let message = format!(
-            "revocation needs feature level {REVOCATION_LEVEL}, and the cluster is at {level}: finish \
-             the upgrade of all brokers, and remove cluster.feature_level_max if it is set"
-        );
-        return Err(ApiError::new(Reason::FeatureLevelTooLow, message));
-    }
     context.raft.wait_time_known().await?;
     let now = wall_clock::seconds();
     let is_confirmed = context.raft.state().time().is_date_confirmed(context.raft.now());

@@ -1,6 +1,5 @@
 //! Peer link framing: `[u32 length][u8 kind][u64 id][u8 version][body]`, little endian. The length
-//! excludes itself. The version is the link's, and is omitted in the handshake and on version 1
-//! links. Pure.
+//! excludes itself. The version is the link's, and is omitted in the handshake. Pure.
 
 use bytes::{Buf, Bytes, BytesMut};
 
@@ -167,7 +166,7 @@ mod tests {
     }
 
     #[test]
-    fn a_version_1_frame_keeps_its_encoding_and_later_frames_carry_their_version() {
+    fn a_handshake_frame_keeps_its_encoding_and_later_frames_carry_their_version() {
         let mut bytes = Vec::new();
         append_frame(&mut bytes, 1, 40, 7, b"a");
         assert_eq!(bytes, [10, 0, 0, 0, 40, 7, 0, 0, 0, 0, 0, 0, 0, b'a']);

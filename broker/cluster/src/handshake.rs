@@ -189,7 +189,9 @@ fn read_hello(
     frame: &Frame,
 ) -> Result<Hello, HandshakeError> {
     Hello::decode(frame).ok_or_else(|| {
-        let reason = "the first frame is not a HELLO that this version can read".to_owned();
+        let reason =
+            "the first frame is not a HELLO of a supported version: check the peer's version"
+                .to_owned();
         refusal_error(address, names, None, RefusalKind::Hello, reason)
     })
 }
@@ -213,10 +215,8 @@ fn check_peer(
         }),
         Err(HelloError::IsThisNode) => Err(HandshakeError::IsThisNode),
         Err(HelloError::Refused(kind, reason)) => {
-            if kind == RefusalKind::Epoch
-                && let Some(theirs) = hello.epoch.filter(|theirs| *theirs > expected.epoch)
-            {
-                shared.newer_epoch.send_modify(|seen| *seen = theirs.max(*seen));
+            if kind == RefusalKind::Epoch && hello.epoch > expected.epoch {
+                shared.newer_epoch.send_modify(|seen| *seen = hello.epoch.max(*seen));
             }
             Err(refusal_error(address, names, Some(&hello), kind, reason))
         }

@@ -1,12 +1,13 @@
 //! Encodes and validates the HELLO frame of the peer handshake. Pure.
 //!
-//! A HELLO is a format byte followed by postcard. Brokers older than wire version 2 ignore
-//! everything after the name, so new fields are appended.
+//! A HELLO is a format byte followed by postcard. Readers ignore trailing bytes, so new fields are
+//! appended.
 
+use std::cmp::Ordering;
 use std::io;
 use std::net::SocketAddr;
 
-use broker_core::cluster_state::FEATURE_LEVEL_FIRST;
+use broker_core::cluster_state::FEATURE_LEVEL_FLOOR;
 use broker_core::types::NodeId;
 use serde::{Deserialize, Serialize};
 
@@ -19,20 +20,17 @@ use broker_tls::{CertificateNames, peer_server_name};
 /// Version byte before the encoded [`Hello`].
 const FORMAT: u8 = 1;
 
-/// The fields that predate wire version 2.
+/// The encoded fields.
 #[derive(Serialize, Deserialize)]
-struct FirstPart {
+struct Form {
     wire: (u16, u16),
     cluster_id: String,
     node_id: NodeId,
     name: String,
-}
-
-/// The fields appended in wire version 2.
-#[derive(Serialize, Deserialize)]
-struct SecondPart {
     feature_level_max: u16,
     program: String,
+    /// Never `None`.
+    epoch: Option<Epoch>,
 }
 
 /// A broker's identity and supported versions.
@@ -42,8 +40,7 @@ pub(super) struct Hello {
     pub(super) node_id: NodeId,
     pub(super) name: String,
     pub(super) versions: SupportedVersions,
-    /// `None` from brokers before 0.3.0.
-    pub(super) epoch: Option<Epoch>,
+    pub(super) epoch: Epoch,
 }
 
 impl Hello {
@@ -54,23 +51,22 @@ impl Hello {
             node_id: config.node_id,
             name: config.name.clone(),
             versions: config.versions.clone(),
-            epoch: Some(epoch),
+            epoch,
         }
     }
 
     /// The frame's body.
     pub(super) fn encode(&self) -> io::Result<Vec<u8>> {
-        let first = FirstPart {
+        let form = Form {
             wire: self.versions.wire,
             cluster_id: self.cluster_id.clone(),
             node_id: self.node_id,
             name: self.name.clone(),
-        };
-        let second = SecondPart {
             feature_level_max: self.versions.feature_level_max,
             program: self.versions.program.clone(),
+            epoch: Some(self.epoch),
         };
-        postcard::to_vec(&(FORMAT, first, second, self.epoch)).map_err(io::Error::other)
+        postcard::to_vec(&(FORMAT, form)).map_err(io::Error::other)
     }
 
     /// Decodes a frame; `None` unless it is a HELLO that this version can read.
@@ -79,27 +75,17 @@ impl Hello {
         else {
             return None;
         };
-        let (first, rest) = postcard::take_from_bytes::<FirstPart>(encoded).ok()?;
-        let (second, rest) = match rest {
-            [] => (
-                SecondPart {
-                    feature_level_max: FEATURE_LEVEL_FIRST,
-                    program: "0.1.0 or older".to_owned(),
-                },
-                rest,
-            ),
-            rest => postcard::take_from_bytes(rest).ok()?,
-        };
+        let (form, _) = postcard::take_from_bytes::<Form>(encoded).ok()?;
         Some(Self {
-            cluster_id: first.cluster_id,
-            node_id: first.node_id,
-            name: first.name,
+            cluster_id: form.cluster_id,
+            node_id: form.node_id,
+            name: form.name,
             versions: SupportedVersions {
-                wire: first.wire,
-                feature_level_max: second.feature_level_max,
-                program: second.program,
+                wire: form.wire,
+                feature_level_max: form.feature_level_max,
+                program: form.program,
             },
-            epoch: if rest.is_empty() { None } else { postcard::from_bytes(rest).ok()? },
+            epoch: form.epoch?,
         })
     }
 }
@@ -143,11 +129,12 @@ impl Expected<'_> {
             );
             return Err(HelloError::Refused(RefusalKind::Version, text));
         };
-        if theirs.feature_level_max < self.feature_level {
+        let needed = self.feature_level.max(FEATURE_LEVEL_FLOOR);
+        if theirs.feature_level_max < needed {
             let text = format!(
-                "peer runs version {} and supports feature levels up to {}, the cluster is at {}: \
+                "peer runs version {} and supports feature levels up to {}, the cluster needs {needed}: \
                  upgrade it to the version that the other brokers run ({})",
-                theirs.program, theirs.feature_level_max, self.feature_level, ours.program
+                theirs.program, theirs.feature_level_max, ours.program
             );
             return Err(HelloError::Refused(RefusalKind::FeatureLevel, text));
         }
@@ -155,20 +142,12 @@ impl Expected<'_> {
     }
 
     fn check_epoch(&self, hello: &Hello) -> Result<(), HelloError> {
-        let ours = self.epoch;
-        let (kind, text) = match hello.epoch {
-            Some(theirs) if theirs.number == ours.number => return Ok(()),
-            Some(theirs) if theirs < ours => {
-                (RefusalKind::Epoch, "peer has not joined the recovered cluster yet")
-            }
-            Some(_) => (RefusalKind::Epoch, "the cluster was recovered without this broker"),
-            // A member of the recovered cluster may have been rolled back.
-            None if ours.number == 0 || ours.has_data && self.owner.is_some() => return Ok(()),
-            None => {
-                (RefusalKind::Version, "peer is too old to join a recovered cluster: upgrade it")
-            }
+        let text = match hello.epoch.number.cmp(&self.epoch.number) {
+            Ordering::Equal => return Ok(()),
+            Ordering::Less => "peer has not joined the recovered cluster yet",
+            Ordering::Greater => "the cluster was recovered without this broker",
         };
-        Err(HelloError::Refused(kind, text.to_owned()))
+        Err(HelloError::Refused(RefusalKind::Epoch, text.to_owned()))
     }
 
     fn check_identity(&self, names: &CertificateNames, hello: &Hello) -> Result<(), HelloError> {
@@ -261,7 +240,7 @@ mod tests {
             node_id: NodeId(7),
             name: "b".to_owned(),
             versions: SupportedVersions::default(),
-            epoch: Some(Epoch::default()),
+            epoch: Epoch::default(),
         }
     }
 
@@ -270,17 +249,13 @@ mod tests {
     }
 
     #[test]
-    fn a_hello_is_compatible_with_older_brokers_in_both_directions() {
+    fn a_hello_keeps_its_encoding_and_may_gain_fields() {
         let body = hello().encode().unwrap();
         assert_eq!(Hello::decode(&frame(&body)), Some(hello()));
-        // Format, versions 1 to 2, cluster, node id, name.
-        let first = [1, 1, 2, 3, b'0', b'1', b'K', 7, 1, b'b'];
+        // Format, versions 2 to 2, cluster, node id, name.
+        let first = [1, 2, 2, 3, b'0', b'1', b'K', 7, 1, b'b'];
         assert_eq!(body[..first.len()], first);
-        let without_epoch = Hello::decode(&frame(&body[..body.len() - 3]));
-        assert_eq!(without_epoch, Some(Hello { epoch: None, ..hello() }));
-        let older = Hello::decode(&frame(&first)).unwrap();
-        assert_eq!(older.versions.feature_level_max, FEATURE_LEVEL_FIRST);
-        assert_eq!((older.node_id, older.name.as_str()), (NodeId(7), "b"));
+        assert_eq!(Hello::decode(&frame(&[&body[..], &[9, 9]].concat())), Some(hello()));
     }
 
     #[test]
@@ -289,7 +264,7 @@ mod tests {
         assert_eq!(Hello::decode(&frame(&[])), None);
         assert_eq!(Hello::decode(&frame(&[&[2], &body[1..]].concat())), None);
         assert_eq!(Hello::decode(&Frame { kind: FrameKind::PING, ..frame(&body) }), None);
-        for length in 0..9 {
+        for length in 0..body.len() {
             assert_eq!(Hello::decode(&frame(&body[..length])), None, "cut to {length}");
         }
     }

@@ -25,7 +25,7 @@ pub struct SupportedVersions {
 impl Default for SupportedVersions {
     fn default() -> Self {
         Self {
-            wire: (1, NAMED_IN_FRAMES),
+            wire: (NAMED_IN_FRAMES, NAMED_IN_FRAMES),
             feature_level_max: FEATURE_LEVEL_MAX,
             program: env!("CARGO_PKG_VERSION").to_owned(),
         }

@@ -181,9 +181,6 @@ pub struct FeedLag {
 /// Why a feed can't be used now. A later attempt may succeed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum FeedError {
-    /// The cluster's feature level is too low.
-    #[error("rules and bridges need feature level 5: upgrade all brokers")]
-    TooOld,
     /// The change may or may not be committed.
     #[error("the cluster has no leader or is overloaded")]
     Unavailable,

@@ -3,10 +3,9 @@
 //! A batch is a version byte followed by messages. A message has a flags byte, an optional shared
 //! subscription group (1-byte count of kept turns, 3-byte position, 2-byte filter length, Topic
 //! Filter), an optional 8-byte number, an optional 8-byte expiry, and a self-delimiting MQTT 5.0
-//! QoS 0 PUBLISH. Every destination gets the same frame, except that brokers below feature level 3
-//! do not support numbers. Below level 9, the count is part of the position, so it stays 0 for them.
+//! QoS 0 PUBLISH. Every destination gets the same frame.
 //!
-//! From level 9, QoS 3 in the flags means that the QoS byte and the [`Author`] follow the packet.
+//! QoS 3 in the flags means that the QoS byte and the [`Author`] follow the packet.
 //!
 //! Shared subscription messages use separate batches: a node passes each to one worker, and all
 //! other messages to every worker that may have a subscriber.
@@ -28,10 +27,7 @@ const SHARED_BIT: u8 = 0b0001_0000;
 const HOPS_BITS: u8 = 0b0110_0000;
 const NUMBER_BIT: u8 = 0b1000_0000;
 
-/// The feature level that introduced message numbers.
-pub const NUMBERS_LEVEL: u16 = 3;
-
-/// A property of a message, in the top 16 bits of its number. Older brokers ignore it.
+/// A property of a message, in the top 16 bits of its number.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Mark {
     Will = 0x7111,
@@ -52,9 +48,6 @@ impl Mark {
 /// Maximum times that a shared subscription message is forwarded again because its receiver no
 /// longer has a group member.
 pub const HOPS_MAX: u8 = 2;
-
-/// Length of a message's number.
-const NUMBER_BYTES: usize = size_of::<u64>();
 
 /// The byte range of the position in a shared subscription record, after the flags and the count.
 const POSITION: std::ops::Range<usize> = 2..5;
@@ -207,22 +200,6 @@ pub fn push_record_at(record: &[u8], position: u32, batch: &mut Vec<u8>) {
     }
 }
 
-/// Strips the message numbers, for a broker that does not support them.
-#[must_use]
-pub fn without_numbers(batch: &[u8]) -> Vec<u8> {
-    let mut plain = Vec::with_capacity(batch.len());
-    for (_, record) in read_records(batch).map_while(Result::ok) {
-        match record {
-            [flags, rest @ ..] if flags & NUMBER_BIT != 0 => {
-                push_record(&[flags & !NUMBER_BIT], &mut plain);
-                plain.extend_from_slice(rest.get(NUMBER_BYTES..).unwrap_or_default());
-            }
-            record => push_record(record, &mut plain),
-        }
-    }
-    plain
-}
-
 /// Iterates over a batch's messages, stopping after an error.
 pub fn read_batch(batch: &[u8]) -> impl Iterator<Item = Result<Forwarded<'_>, ForwardError>> {
     read_records(batch).map(|record| record.map(|(forwarded, _)| forwarded))
@@ -359,17 +336,6 @@ mod tests {
         assert_eq!((first.qos, first.retain, first.payload), (QoS::AtLeastOnce, true, &b"xyz"[..]));
         assert_eq!(first.properties.content_type, Some("text/plain"));
         assert_eq!(first.properties.user_properties.iter().count(), 2);
-    }
-
-    #[test]
-    fn a_broker_without_message_number_support_gets_the_same_messages_unnumbered() {
-        let plain = without_numbers(&batch());
-        assert_eq!(plain[1] & NUMBER_BIT, 0, "what the first feature levels read");
-        let numbered = batch();
-        let (with, without) = (read_batch(&numbered), read_batch(&plain));
-        let with: Vec<_> = with.map(|f| Forwarded { number: 0, ..f.unwrap() }).collect();
-        assert_eq!(with, without.map(Result::unwrap).collect::<Vec<_>>());
-        assert_eq!(without_numbers(&shared_batch()), shared_batch());
     }
 
     fn shared_batch() -> Vec<u8> {

@@ -15,8 +15,6 @@ use broker_cluster::records::Records;
 use broker_process::logging::ErrorChain;
 use broker_process::text_file::read_text;
 
-/// Poll interval while waiting for the cluster to be ready for the import.
-const READY_POLL: Duration = Duration::from_millis(100);
 const IMPORT_RETRY: Duration = Duration::from_secs(5);
 
 /// The result of one edit for a command batch.
@@ -80,9 +78,7 @@ impl Store for Records {
 /// Returns once any broker has imported the initial document.
 pub(crate) async fn import_once(records: &Records, path: &Path) {
     while !State::from_policy(&records.current()).is_imported {
-        if !records.is_writable() {
-            tokio::time::sleep(READY_POLL).await;
-        } else if let Err(error) = import_file(records, path).await {
+        if let Err(error) = import_file(records, path).await {
             let path = path.display();
             tracing::warn!(%path, error, "control.initial_document is not imported yet");
             tokio::time::sleep(IMPORT_RETRY).await;

@@ -50,7 +50,8 @@ pub(super) async fn start(
             "to get a console login link, run this command as the broker's user"
         );
     }
-    let is_needed = console.is_some() || config.devices.enabled == Some(true);
+    let is_needed =
+        console.is_some() || config.cluster.is_none() && config.devices.enabled == Some(true);
     tasks.spawn(admin::serve_socket(socket, is_needed, context.clone()).boxed());
     if let Some(listen) = config.metrics {
         let started = admin::start_metrics(tasks, listen, context).await;

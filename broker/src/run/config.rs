@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use broker_config::{
     Authentication, Config, Discovery as ConfiguredDiscovery, EntryError, ParseError,
 };
-use broker_core::cluster_state::{FEATURE_LEVEL_MAX, RetainedLimits};
+use broker_core::cluster_state::{FEATURE_LEVEL_FLOOR, FEATURE_LEVEL_MAX, RetainedLimits};
 use broker_core::engine::EngineConfig;
 use broker_core::state::SessionLimits;
 use broker_mosquitto::{ConfError, ConfErrors};
@@ -191,9 +191,7 @@ pub(super) fn apply_memory_budget(mut config: Config, budget: Option<u64>) -> Co
     }
     let (sessions, retained) =
         (config.sessions.with_budget(budget), config.retained.with_budget(budget));
-    if config.cluster.is_none() {
-        config.devices.enabled.get_or_insert(config.devices.has_alerts());
-    }
+    config.devices.enabled.get_or_insert(config.cluster.is_some() || config.devices.has_alerts());
     Config { sessions, retained, devices: config.devices.with_budget(budget), ..config }
 }
 
@@ -221,7 +219,7 @@ pub(super) fn discovery(config: &Config, name: &str) -> Discovery {
 /// The cap on the cluster's feature level.
 pub(super) fn feature_level_max(config: &Config) -> u16 {
     let configured = config.cluster.as_ref().and_then(|cluster| cluster.feature_level_max);
-    configured.unwrap_or(FEATURE_LEVEL_MAX).min(FEATURE_LEVEL_MAX)
+    configured.unwrap_or(FEATURE_LEVEL_MAX).clamp(FEATURE_LEVEL_FLOOR, FEATURE_LEVEL_MAX)
 }
 
 /// Limits of the retained messages.

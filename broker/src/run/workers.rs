@@ -37,7 +37,7 @@ pub(super) fn build_shared_state(
     let passwords = PasswordPool::start(threads)
         .map(Arc::new)
         .map_err(|source| StartError::Thread { name: "password", source })?;
-    let logins = Arc::new(Logins::start(config, clock, &passwords, raft.feature_level())?);
+    let logins = Arc::new(Logins::start(config, clock, &passwords)?);
     tls.share_tickets(raft.secret());
     // A separate statement avoids a deadlock: the borrow blocks the state machine from publishing a
     // policy, and `retained` waits for the state machine.

@@ -46,7 +46,6 @@ fn a_limit_that_is_reached_names_its_largest_users_in_the_status_and_the_log() {
         raw.retained.messages_max = 10;
     });
     // Retained messages have owners from this level on.
-    broker.until_feature_level(10);
     let mut silent = Client::plain(broker.process.listener("plain"));
     silent.send(&connect("silent", Some("pump"), b"secret", false));
     silent.receive().unwrap();

@@ -152,7 +152,6 @@ fn messages_wait_on_disk_while_mosquitto_is_out_of_reach() {
 fn another_broker_of_the_cluster_takes_the_bridge_over() {
     let Some(far) = real_mosquitto("") else { return };
     let brokers = Broker::cluster(3);
-    brokers.iter().for_each(|broker| broker.until_feature_level(5));
     let spec = json!({
         "name": "link", "notifications": "both", "notification_topic": "state",
         "remote": {"address": format!("mqtt://{}", far.address)},

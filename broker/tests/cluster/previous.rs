@@ -19,9 +19,6 @@ use crate::support::mosquitto::{Mosquitto, publish};
 use crate::support::node::policy;
 use crate::support::process::PROGRAM;
 
-/// The feature level from which brokers store records of kinds that they don't know.
-const ANY_KIND_FROM_LEVEL: u32 = 4;
-
 /// A cluster under load whose brokers switch binaries.
 struct Mixed {
     brokers: Vec<Broker>,
@@ -121,7 +118,7 @@ impl Mixed {
             lines.into_iter().find(|line| line["kind"] == "feature_level")
         });
         assert_eq!(line["common_name"], "fleet-3", "{line}");
-        let level = format!("the cluster is at {FEATURE_LEVEL_MAX}");
+        let level = format!("the cluster needs {FEATURE_LEVEL_MAX}");
         assert!(line["reason"].as_str().unwrap().contains(&level), "{line}");
         assert!(self.brokers[0].metric("peer_refusals_total{reason=\"feature_level\"}") > 0);
     }
@@ -131,14 +128,11 @@ impl Mixed {
     }
 }
 
-/// Upgrades a cluster, rolls it back and upgrades it again. With `held`, the previous version caps
-/// the feature level, as an older one would.
-fn upgrade_twice(held: Option<u16>) {
+#[test]
+fn a_cluster_is_upgraded_rolled_back_and_upgraded_again_without_losing_acknowledged_data() {
     let Some(previous) = test_kit::previous("mqtt-broker") else { return };
     let (previous, today) = (previous.as_path(), Path::new(PROGRAM));
-    let brokers = Broker::cluster_of(previous, 3, |raw| {
-        raw.cluster.as_mut().unwrap().feature_level_max = held;
-    });
+    let brokers = Broker::cluster_of(previous, 3, |_| {});
     let places = [[0, 1, 2], [1, 2, 0], [2, 0, 1]]
         .map(|order| order.map(|number| brokers[number].process.listener("plain")).to_vec());
     let load = Load::start(places);
@@ -146,17 +140,13 @@ fn upgrade_twice(held: Option<u16>) {
     let mut mixed = Mixed { brokers, load, users, policy, retained: 0 };
 
     let (known, newest) = (mixed.brokers[0].status().feature_level, u32::from(FEATURE_LEVEL_MAX));
-    let before = held.map_or(known, u32::from);
-    eventually("its own level", || mixed.levels() == [before; 3]);
+    eventually("its own level", || mixed.levels() == [known; 3]);
     mixed.restores_into(today);
-    let kept = u16::try_from(before).unwrap();
-    (0..3).for_each(|number| mixed.change(number, today, Some(kept)));
-    assert_eq!(mixed.levels(), [before; 3], "the way back is kept open");
-    if before < ANY_KIND_FROM_LEVEL {
-        assert_eq!(mixed.add_unknown_kind(), 409);
-    }
+    // A hold is a cap of 1.
+    (0..3).for_each(|number| mixed.change(number, today, Some(1)));
+    assert_eq!(mixed.levels(), [known; 3], "the way back is kept open");
     mixed.restores_into(previous);
-    (0..3).for_each(|number| mixed.change(number, previous, held));
+    (0..3).for_each(|number| mixed.change(number, previous, None));
     (0..2).for_each(|number| mixed.change(number, today, None));
     assert!(mixed.levels().iter().all(|level| *level <= known), "a member knows no higher one");
     mixed.change(2, today, None);
@@ -169,16 +159,6 @@ fn upgrade_twice(held: Option<u16>) {
         mixed.refuses(previous);
     }
     mixed.load.finish();
-}
-
-#[test]
-fn a_cluster_is_upgraded_rolled_back_and_upgraded_again_without_losing_acknowledged_data() {
-    upgrade_twice(None);
-}
-
-#[test]
-fn a_cluster_that_was_held_at_feature_level_2_rises_with_its_upgrade_and_loses_nothing() {
-    upgrade_twice(Some(2));
 }
 
 const CONF: &str = "user root\nlistener PORT 127.0.0.1\npersistence true\n\
@@ -242,7 +222,7 @@ fn a_single_broker_with_second_copies_is_rolled_back_and_keeps_its_users() {
     let Some(previous) = test_kit::previous("mqtt-broker") else { return };
     let mut broker = Broker::start();
     broker.process.stop();
-    broker.raw.cluster.as_mut().unwrap().feature_level_max = Some(2);
+    broker.raw.cluster.as_mut().unwrap().feature_level_max = Some(1);
     broker.restart();
     broker.found();
     broker.set_policy(&policy(&["pump"]));

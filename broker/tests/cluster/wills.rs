@@ -14,7 +14,6 @@ const KEPT: &str = r#"kept_wills{unit="messages"}"#;
 /// Three brokers, led by the first, and a subscriber at the last.
 fn watched(durability: Durability) -> (Vec<Broker>, Client) {
     let brokers = Broker::cluster_with(3, |raw| raw.durability = durability);
-    brokers.iter().for_each(|broker| broker.until_feature_level(7));
     let watcher = watch(&brokers[2], "watcher", "status/#");
     (brokers, watcher)
 }

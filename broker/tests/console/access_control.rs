@@ -87,7 +87,6 @@ fn user(name: &str) -> Value {
 #[test]
 fn a_cluster_enforces_edits_keeps_owners_apart_and_shows_no_hash() {
     let brokers = Broker::cluster(2);
-    brokers[1].until_feature_level(4);
     // An election makes any request fail for a moment.
     let post = |path: &str, body: Value| {
         eventually("the cluster answers", || {
@@ -263,7 +262,6 @@ fn definitions_and_dry_runs_show_no_secret_and_reading_dead_letters_is_audited()
 #[test]
 fn the_console_gives_replay_and_explains_the_address_of_a_stream_by_its_filter() {
     let broker = &Broker::cluster(1)[0];
-    broker.until_feature_level(8);
     let ok = |path: &str, body: Value| {
         let (code, text) = broker.call("POST", path, &body.to_string());
         assert_eq!(code, 200, "{text}");

@@ -16,7 +16,6 @@ fn delete(broker: &Broker, path: &str, mut query: Value, confirmed: Option<u64>)
 #[test]
 fn retained_messages_are_counted_first_and_only_the_matches_are_deleted() {
     let broker = Broker::founded();
-    broker.until_feature_level(6);
     let mut client = broker.plain("pump");
     for topic in (0..150).map(|n| format!("old/{n}")).chain(["new/old".to_owned()]) {
         client.publish_retained(&topic, b"1");
@@ -37,7 +36,6 @@ fn retained_messages_are_counted_first_and_only_the_matches_are_deleted() {
 fn offline_sessions_are_deleted_and_connected_ones_are_kept_whether_or_not_they_are_durable() {
     for durability in [broker_config::Durability::default(), broker_config::Durability::Memory] {
         let brokers = Broker::cluster_with(2, |raw| raw.durability = durability);
-        brokers[0].until_feature_level(6);
         let _connected = brokers[1].resume("test-online");
         for client_id in ["test-1", "test-2", "other"] {
             drop(brokers[1].resume(client_id));

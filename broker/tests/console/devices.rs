@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use broker_admin_api::{Device, DeviceDiagnosis, DevicePage, DeviceVerdict, RefusalKind, path};
 use broker_config::RawConfig;
-use broker_core::cluster_state::Feature;
 use broker_policy::{Acl, AclType, Record};
 use serde_json::{Value, json};
 use test_servers::Pki;
@@ -38,7 +37,6 @@ fn cluster(size: usize, change: impl Fn(&mut RawConfig)) -> Vec<Broker> {
     });
     brokers[0].change_policy(&before, &wanted);
     for broker in &brokers {
-        broker.until_feature_level(Feature::DeviceActivity.level().into());
         broker.until_enforced(&wanted.revision().to_string());
     }
     brokers

@@ -116,7 +116,6 @@ fn audited(broker: &Broker, actor: &str, part: &str) -> String {
 #[test]
 fn a_session_is_valid_on_all_brokers_until_its_credential_expires_and_needs_no_quorum() {
     let mut brokers = Broker::cluster_with(3, |raw| raw.console.listen = Some(free_address()));
-    brokers.iter().for_each(|broker| broker.until_feature_level(4));
     let all = [0, 1, 2].map(|number| console(&brokers[number]));
     let [a, b, c] = all;
 
@@ -165,7 +164,6 @@ fn a_session_is_valid_on_all_brokers_until_its_credential_expires_and_needs_no_q
 #[test]
 fn an_accounts_sessions_follow_its_role_and_end_with_its_password() {
     let broker = Broker::cluster_with(1, |raw| raw.console.listen = Some(free_address())).remove(0);
-    broker.until_feature_level(4);
     let (at, mut stranger) = (console(&broker), Browser::new());
     let methods = || Browser::new().ask(at, "GET", path::LOGIN_METHODS, "").text();
     assert_eq!(methods(), r#"{"oidc":false,"accounts":false}"#);
@@ -214,7 +212,6 @@ fn an_accounts_sessions_follow_its_role_and_end_with_its_password() {
 #[test]
 fn a_viewers_logins_and_links_evict_no_audit_entries() {
     let broker = Broker::cluster_with(1, |raw| raw.console.listen = Some(free_address())).remove(0);
-    broker.until_feature_level(4);
     let at = console(&broker);
     let [mut wall, mut night] = [("wall", "viewer"), ("night", "operator")].map(|(name, role)| {
         let created = administer(&broker, path::TOKENS, &json!({"name": name, "role": role}));
@@ -308,7 +305,6 @@ fn a_provider_logs_people_in_by_their_groups_and_any_broker_takes_the_callback()
         raw.console.external_url = Some(BASE.into());
         raw.console.oidc = Some(oidc.clone());
     });
-    brokers[0].until_feature_level(4);
     let [a, b] = [0, 1].map(|number| console(&brokers[number]));
     let visit = |name: &str| {
         let mut browser = Browser::new();

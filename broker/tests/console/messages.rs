@@ -53,7 +53,6 @@ fn publish(broker: &Broker, topic: &str, payload: &[u8], qos: u8, retain: bool) 
 #[test]
 fn messages_and_subscriptions_of_one_broker_are_seen_and_deleted_from_another() {
     let brokers = Broker::cluster(2);
-    brokers.iter().for_each(|broker| broker.until_feature_level(6));
     let [here, there] = [&brokers[0], &brokers[1]];
     retained_messages(here, there);
     delayed_messages(here, there);

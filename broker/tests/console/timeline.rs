@@ -7,7 +7,6 @@ use broker_admin_api::{
     AuditPage, BanChanged, BanList, CertificateList, CertificateRole, ClientEvent, ClientEventPage,
     FlappingList, Person, RevocationPage, path,
 };
-use broker_core::cluster_state::Feature;
 use broker_revocation::Revoked;
 use operator_pki::LeafRequest;
 use serde_json::{Value, json};
@@ -62,15 +61,9 @@ fn enter(broker: &Broker, client_id: &str) -> Client {
     client
 }
 
-fn cluster(size: usize) -> Vec<Broker> {
-    let brokers = Broker::cluster(size);
-    brokers.iter().for_each(|broker| broker.until_feature_level(Feature::Bans.level().into()));
-    brokers
-}
-
 #[test]
 fn any_broker_reports_takeovers_refusals_and_flapping_clients() {
-    let brokers = cluster(3);
+    let brokers = Broker::cluster(3);
     let mut first = enter(&brokers[0], "twin");
     let _second = enter(&brokers[1], "twin");
     first.until_closed();
@@ -120,7 +113,7 @@ fn any_broker_reports_takeovers_refusals_and_flapping_clients() {
 
 #[test]
 fn every_broker_enforces_a_ban_once_it_is_acknowledged_and_after_a_restart() {
-    let mut brokers = cluster(3);
+    let mut brokers = Broker::cluster(3);
     let until = jiff::Timestamp::now().as_second() + 3_600;
     let ban =
         |kind, value| json!({"kind": kind, "value": value, "until": until, "reason": "noisy"});
@@ -157,20 +150,8 @@ fn every_broker_enforces_a_ban_once_it_is_acknowledged_and_after_a_restart() {
 }
 
 #[test]
-fn a_cluster_that_older_brokers_may_join_refuses_bans() {
-    let brokers =
-        Broker::cluster_with(1, |raw| raw.cluster.as_mut().unwrap().feature_level_max = Some(5));
-    let broker = &brokers[0];
-    broker.until_feature_level(5);
-    let until = jiff::Timestamp::now().as_second() + 3_600;
-    let ban = json!({"kind": "username", "value": "pump", "until": until}).to_string();
-    let (status, answer) = broker.call("POST", path::BANS, &ban);
-    assert!(status >= 400 && answer.contains("bans need feature level 6"), "{answer}");
-}
-
-#[test]
 fn certificates_are_listed_by_expiry_and_a_row_is_enough_to_revoke_one() {
-    let brokers = cluster(2);
+    let brokers = Broker::cluster(2);
     let device = |broker: &Broker, hours| {
         let wanted = LeafRequest::client("pump", Duration::from_hours(hours));
         let pair = broker.pki.issue(&wanted).pair;

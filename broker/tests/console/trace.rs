@@ -1,8 +1,7 @@
 //! Live views: traces, watched filters and the topic tree.
 
 use broker_admin_api::{
-    AdminRole, Gathered, Payload, Reason, TokenCreated, TopicTree, TraceEvent, TracePage,
-    WatchPage, path,
+    Gathered, Payload, Reason, TokenCreated, TopicTree, TraceEvent, TracePage, WatchPage, path,
 };
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
@@ -34,7 +33,6 @@ fn events(broker: &Broker, request: &mut Value) -> Vec<TraceEvent> {
 fn live_views_show_events_of_another_broker_once_and_are_audited_once() {
     let brokers = Broker::cluster(2);
     let (near, far) = (&brokers[0], &brokers[1]);
-    brokers.iter().for_each(|broker| broker.until_feature_level(AdminRole::FEATURE_LEVEL.into()));
     let mut subscriber = near.plain("subscriber");
     subscriber.subscribe("plant/#", 0);
     let mut of_client = json!({"id": "a", "client_id": "device"});
@@ -92,7 +90,6 @@ fn live_views_show_events_of_another_broker_once_and_are_audited_once() {
 #[test]
 fn a_viewer_gets_no_payload_and_an_invalid_request_is_refused_with_a_remedy() {
     let broker = &Broker::cluster(1)[0];
-    broker.until_feature_level(AdminRole::FEATURE_LEVEL.into());
     let token = broker.call("POST", path::TOKENS, r#"{"name": "v", "role": "viewer"}"#).1;
     let token = serde_json::from_str::<TokenCreated>(&token).unwrap().token;
     let viewer = |path: &str, request: Value| {

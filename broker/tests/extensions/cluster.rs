@@ -45,7 +45,6 @@ fn assert_stamped(brokers: &[Broker], version: &str) {
 #[test]
 fn a_multi_chunk_module_reaches_all_brokers_and_a_broken_one_replaces_it_nowhere() {
     let mut brokers = Broker::cluster(3);
-    brokers[0].until_feature_level(6);
     brokers[2].process.stop();
     let first = padded(stamps("v1"), LARGE);
     let before = install(&brokers[..2], &policy(&["pump"]), "x", (&first, HOOKS), KEYS);

@@ -206,7 +206,6 @@ pub(crate) fn records(name: &str, module: &[u8], hooks: &[&str], keys: &str) -> 
 
 /// Changes the records of a cluster, and waits until all brokers enforce them.
 fn change(brokers: &[Broker], before: &Policy, set: Vec<Record>, gone: Vec<RecordKey>) -> Policy {
-    brokers[0].until_feature_level(6);
     let after = brokers[0].edit_policy(before, set, gone);
     brokers.iter().for_each(|broker| broker.until_enforced(&after.revision().to_string()));
     after

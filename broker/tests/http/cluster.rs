@@ -1,7 +1,6 @@
 //! Idempotency keys and replies across three brokers.
 
 use broker_admin_api::Role;
-use broker_core::cluster_state::FEATURE_LEVEL_MAX;
 use broker_integration_spec::RuleRecord;
 use broker_policy::Record;
 use serde_json::{from_value, json};
@@ -62,7 +61,6 @@ fn a_qos_0_message_for_a_rule_gets_no_success_without_a_quorum() {
     let spec = json!({"name": "r", "sql": r#"SELECT * FROM "in""#, "actions": actions});
     let rule = Record::of(&RuleRecord(from_value(spec).unwrap())).unwrap();
     brokers[0].upsert(&policy(&["pump"]), vec![rule]);
-    brokers[0].until_feature_level(FEATURE_LEVEL_MAX.into());
     until(&brokers[0], "r", |status| status.queue.is_some());
     let curl = pump(&brokers[0]);
     check(&curl.insist("/topics/in", "kept"), 200, "");

@@ -138,9 +138,7 @@ fn http_cluster(size: usize, change: impl Fn(&mut RawConfig)) -> Vec<Broker> {
         }
         change(raw);
     };
-    let brokers = Broker::cluster_with(size, add);
-    brokers.iter().for_each(|broker| broker.until_feature_level(8));
-    brokers
+    Broker::cluster_with(size, add)
 }
 
 /// Checks the status, and that the headers or the body hold a text.

@@ -123,7 +123,6 @@ fn a_client_authenticates_and_reauthenticates_with_scram() {
 #[test]
 fn scram_accepts_the_previous_password_until_the_deadline_of_a_rotation() {
     let (broker, mut policy) = (Broker::founded(), crate::support::node::policy(&["pump"]));
-    broker.until_feature_level(10);
     let scram = |password: &[u8]| ScramCredential::derive(password, &[7; 16], 4_096).ok();
     let password = PasswordHash::pbkdf2_sha512(b"old", &[7; 16], 1).unwrap();
     for (until, with_old) in [(u64::from(u32::MAX), "connack 0x00"), (1, "connack 0x87")] {

@@ -88,7 +88,6 @@ fn broker() -> Option<Broker> {
         (raw.console.forwarded_header, raw.console.trusted_proxies) = (forwarded_header, trusted());
     });
     let broker = brokers.remove(0);
-    broker.until_feature_level(6);
     let until = jiff::Timestamp::now().as_second() + 3_600;
     let ban = json!({"kind": "address", "value": "127.0.0.9", "until": until, "reason": "noisy"});
     ask::<BanChanged>(&broker, path::BANS, &ban);

@@ -1,6 +1,7 @@
 //! Tests that authenticated peers that misbehave are rejected, reported and isolated.
 
 use broker_cluster::{FRAME_BODY_BYTES_MAX, NodeId, RefusalKind};
+use broker_core::cluster_state::FEATURE_LEVEL_MAX;
 use broker_tls::{PeerTls, peer_server_name};
 use rustls::pki_types::ServerName;
 use test_kit::soon;
@@ -53,10 +54,17 @@ impl Stranger {
     }
 }
 
-/// The HELLO of a broker with wire versions 1 to 2.
+/// The HELLO of a broker with wire versions 1 to 2, in the first epoch.
 fn hello(cluster_id: &str, node: u8, name: &str) -> Vec<u8> {
     let text = |text: &str| [&[text.len() as u8], text.as_bytes()].concat();
-    [&[1, 1, 2][..], &text(cluster_id), &[node], &text(name), &[2, 1, b'x']].concat()
+    [
+        &[1, 1, 2][..],
+        &text(cluster_id),
+        &[node],
+        &text(name),
+        &[FEATURE_LEVEL_MAX as u8, 1, b'x', 1, 0, 0],
+    ]
+    .concat()
 }
 
 struct Scene {

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use broker_cluster::raft::{RaftPhase, RaftTiming};
 use broker_core::cluster_state::{
-    ClusterState, Command, CommandBatch, Feature, RecordsCommand, StateSnapshot,
+    ClusterState, Command, CommandBatch, RecordsCommand, StateSnapshot,
 };
 use broker_core::message_store::Cache;
 use broker_core::state::{
@@ -60,7 +60,7 @@ fn state(seed: u64, [user, retained, queued]: [&str; 3]) -> StateSnapshot {
     let user = Record::Client(Client { username: user.into(), ..Client::default() });
     let commands = [
         Command::ApplyPolicy(Policy::default().change(vec![user], Vec::new()).unwrap()),
-        Command::RaiseFeatureLevel { level: 9 },
+        Command::RaiseFeatureLevel { level: 10 },
         retain("r", retained.as_bytes(), Millis::NEVER),
         Command::Sessions(session(queued.as_bytes())),
     ];
@@ -78,12 +78,12 @@ fn after(seed: u64, commands: &[Command]) -> StateSnapshot {
 #[test]
 fn the_checksum_depends_only_on_the_replicated_state() {
     // Brokers of different versions compare this value: change it only with the feature level.
-    const AT_LEVEL_9: u64 = 1_232_959_700_520;
+    const AT_LEVEL_10: u64 = 994_021_064_980;
     let mut written = Vec::new();
     state(2, ["a"; 3]).write(&mut written).unwrap();
     let mut restored = ClusterState::default();
     restored.install(StateSnapshot::read(&written.into()).unwrap());
-    assert_eq!([state(1, ["a"; 3]).checksum(), restored.snapshot().checksum()], [AT_LEVEL_9; 2]);
+    assert_eq!([state(1, ["a"; 3]).checksum(), restored.snapshot().checksum()], [AT_LEVEL_10; 2]);
     let states = [["a"; 3], ["b", "a", "a"], ["a", "b", "a"], ["a", "a", "longer"]];
     assert_eq!(BTreeSet::from(states.map(|it| state(1, it).checksum())).len(), states.len());
 }
@@ -97,7 +97,7 @@ fn the_checksum_covers_record_owners_the_audit_trail_and_the_calendar() {
             vec![PendingAuditEntry::action(Actor::new(Via::AdminApi, "ann"), detail.into())];
         let (edit, trail) = (Some((1, edit)), TrailChange { notes, erasures: Vec::new() });
         let commands = [
-            Command::RaiseFeatureLevel { level: 9 },
+            Command::RaiseFeatureLevel { level: 10 },
             Command::Records(Box::new(RecordsCommand { id: 1, time_millis: 1, edit, trail })),
             Command::MarkTime(TimeMark { offset, ..TimeMark::default() }),
         ];
@@ -109,7 +109,7 @@ fn the_checksum_covers_record_owners_the_audit_trail_and_the_calendar() {
     let (one, other) = (Owner::Console, Owner::Dynsec);
     let states = [(one, "a", 0), (other, "a", 0), (one, "b", 0), (one, "a", 9)];
     // As above, this value may change only with the feature level.
-    assert_eq!(checksum(states[0]), 879_653_631_849);
+    assert_eq!(checksum(states[0]), 933_802_306_056);
     assert_eq!(BTreeSet::from(states.map(checksum)).len(), states.len());
 }
 
@@ -138,7 +138,6 @@ async fn a_snapshot_does_not_silently_replace_committed_entries_that_the_leader_
     let timing = RaftTiming { snapshot_entries: 100, kept_entries: 0, ..RaftTiming::default() };
     let cluster = Cluster::with_timing(3, timing);
     let [a, b, c] = three(&cluster).await;
-    soon("terms are recorded", || c.raft.state().has_feature(Feature::StateChecksums)).await;
     add_user("common", &a, &[&a, &b, &c]).await;
     tokio::join!(b.kill(), c.kill());
     let earlier = read_all(paths(&cluster.path(1)));

@@ -26,8 +26,8 @@ pub(super) fn bridge() -> Vec<FeedSpec> {
     }]
 }
 
-pub(super) async fn feeds_at(level: u16, node: &Node) -> Feeds {
-    soon("the level rises", || *node.raft.feature_level().borrow() >= level).await;
+pub(super) async fn feeds_of(node: &Node) -> Feeds {
+    soon("the level rises", || node.raft.state().has_reached_floor()).await;
     Feeds::new(node.raft.clone())
 }
 
@@ -53,10 +53,10 @@ async fn an_ordered_feed_starts_with_retained_messages_and_moves_when_a_broker_l
     let cluster = Cluster::new(3);
     let [a, b, c] = three(&cluster).await;
     propose(&a, retain("t/retained", b"x", Millis::NEVER)).await;
-    let feeds = feeds_at(5, &a).await;
+    let feeds = feeds_of(&a).await;
     feeds.declare(1, bridge()).await.unwrap();
-    let first = feeds_at(5, &c).await.join("f").await.unwrap();
-    let second = feeds_at(5, &b).await.join("f").await.unwrap();
+    let first = feeds_of(&c).await.join("f").await.unwrap();
+    let second = feeds_of(&b).await.join("f").await.unwrap();
     let third = feeds.join("f").await.unwrap();
     let (number, topic) = next(&first).await;
     assert_eq!(topic, "t/retained");
@@ -82,26 +82,10 @@ async fn an_ordered_feed_starts_with_retained_messages_and_moves_when_a_broker_l
     assert_eq!(third.read(1, 1).await, Err(FeedError::Lost));
 }
 
-#[tokio::test]
-async fn nothing_is_written_below_feature_level_5() {
-    let cluster = Cluster::new(1);
-    let node = cluster
-        .start_speaking(
-            0,
-            SupportedVersions { feature_level_max: 4, ..SupportedVersions::default() },
-        )
-        .await;
-    found(&node).await;
-    let feeds = feeds_at(4, &node).await;
-    assert_eq!(feeds.declare(1, Vec::new()).await, Ok(()));
-    assert_eq!(feeds.declare(1, bridge()).await, Err(FeedError::TooOld));
-    assert_eq!(feeds.publish(&[publication("t/1", 1)]).await, Err(FeedError::TooOld));
-}
-
 async fn alone(cluster: &Cluster) -> (Node, Feeds) {
     let node = cluster.start_speaking(0, SupportedVersions::default()).await;
     found(&node).await;
-    let feeds = feeds_at(5, &node).await;
+    let feeds = feeds_of(&node).await;
     feeds.declare(1, bridge()).await.unwrap();
     (node, feeds)
 }
@@ -152,7 +136,7 @@ async fn removed_payloads_leave_every_file_of_an_idle_cluster() {
     let reclaim_delay = Duration::from_millis(20);
     let cluster = Cluster::with_timing(3, RaftTiming { reclaim_delay, ..RaftTiming::default() });
     let [a, _b, _c] = three(&cluster).await;
-    let feeds = feeds_at(9, &a).await;
+    let feeds = feeds_of(&a).await;
     feeds.declare(1, vec![FeedSpec { bytes_max: 9 << 20, ..bridge().remove(0) }]).await.unwrap();
     // The removed message is a tiny part of its segment.
     for (byte, length) in [(1, 2_000), (2, 2 << 20)] {

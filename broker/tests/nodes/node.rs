@@ -139,7 +139,7 @@ impl Node {
             retained_limits: RetainedLimits::default(),
             session_limits: SessionLimits::default(),
             cache_bytes_max: 1 << 20,
-            feature_level_max: config.versions.feature_level_max,
+            feature_level_max: broker_core::cluster_state::FEATURE_LEVEL_MAX,
             command_bytes_max: COMMAND_BYTES_MAX,
             uses_read_leases: true,
             health: directory.health.clone(),

@@ -1,11 +1,8 @@
 //! Record ownership on three nodes.
 
-use broker_cluster::SupportedVersions;
 use broker_cluster::raft::{CheckedState, ProposeError, RaftTiming};
 use broker_cluster::records::{Records, RecordsError, SyncError};
-use broker_policy::{
-    Acl, AclType, Client, Edit, PasswordHash, Policy, Record, RecordKey, RecordSet, Role,
-};
+use broker_policy::{Client, Edit, Policy, Record, RecordKey, RecordSet};
 use broker_records::{Actor, Opaque, Owner, Provenance, Via};
 use test_kit::soon;
 
@@ -26,9 +23,8 @@ fn unknown() -> Record {
 }
 
 async fn records(node: &Node) -> Records {
-    let records = Records::new(node.raft.clone());
-    soon("feature level", || records.is_writable()).await;
-    records
+    soon("the level rises", || node.raft.state().has_reached_floor()).await;
+    Records::new(node.raft.clone())
 }
 
 async fn put(records: &Records, owner: Owner, record: Record) -> Result<(), RecordsError> {
@@ -142,33 +138,6 @@ async fn an_edit_too_large_for_one_command_is_committed_in_steps() {
 }
 
 #[tokio::test]
-async fn below_level_4_nothing_is_written_that_an_older_broker_cannot_read() {
-    let cluster = Cluster::new(1);
-    let node = cluster
-        .start_speaking(
-            0,
-            SupportedVersions { feature_level_max: 3, ..SupportedVersions::default() },
-        )
-        .await;
-    found(&node).await;
-    let records = Records::new(node.raft.clone());
-    let refused = put(&records, Owner::Dynsec, user("device")).await.unwrap_err();
-    assert!(refused.to_string().contains("needs feature level 4"), "{refused}");
-    let password = Some(PasswordHash::parse_any(&format!("$2b$04${}", ".".repeat(53))).unwrap());
-    let bcrypt = Record::Client(Client { username: "b".into(), password, ..Client::default() });
-    let cases = [
-        (vec![unknown()], vec![], false),
-        (vec![], vec![unknown().key()], false),
-        (vec![bcrypt], vec![], false),
-        (vec![user("pump")], vec![], true),
-    ];
-    for (upserts, removals, is_taken) in cases {
-        let change = records.current().change(upserts, removals).unwrap();
-        assert_eq!(records.sync(&actor(), &change).await.is_ok(), is_taken, "{change:?}");
-    }
-}
-
-#[tokio::test]
 async fn the_first_records_of_a_new_cluster_are_in_the_audit_trail() {
     let feature_interval = std::time::Duration::from_secs(3_600);
     let cluster = Cluster::with_timing(1, RaftTiming { feature_interval, ..RaftTiming::default() });
@@ -178,32 +147,6 @@ async fn the_first_records_of_a_new_cluster_are_in_the_audit_trail() {
     let change = records.current().change(vec![user("pump")], Vec::new()).unwrap();
     records.sync(&actor(), &change).await.unwrap();
     assert_eq!(records.watch_audit_trail().borrow().last_number(), 1);
-}
-
-#[tokio::test]
-async fn below_level_8_no_writer_commits_a_rule_about_replay() {
-    let acl = Acl::new(AclType::Replay, "#", true);
-    let role = |name: &str| Record::Role(Role { acls: vec![acl.clone()], ..Role::new(name) });
-    for level in [3, 7, 8] {
-        let cluster = Cluster::new(1);
-        let node = cluster
-            .start_speaking(
-                0,
-                SupportedVersions { feature_level_max: level, ..SupportedVersions::default() },
-            )
-            .await;
-        found(&node).await;
-        soon("feature level", || *node.raft.feature_level().borrow() == level).await;
-        let records = Records::new(node.raft.clone());
-        let expected =
-            if level < 8 { Err(RecordsError::FeatureLevel { level, needed: 8 }) } else { Ok(()) };
-        assert_eq!(put(&records, Owner::Dynsec, role("a")).await, expected);
-        let change = records.current().change(vec![role("b")], Vec::new()).unwrap();
-        assert_eq!(
-            records.sync(&actor(), &change).await.map(drop),
-            expected.map_err(SyncError::from)
-        );
-    }
 }
 
 #[tokio::test]

@@ -6,12 +6,12 @@ use std::time::Duration;
 
 use broker_cluster::raft::RaftTiming;
 use broker_cluster::storage::{GroupId, SnapshotStore};
-use broker_core::cluster_state::{Command, FEATURE_LEVEL_MAX};
+use broker_core::cluster_state::Command;
 use broker_core::feed::{FeedMember, Publication, Queued};
 use broker_core::types::Millis;
 use test_kit::soon;
 
-use super::feeds::{bridge, feeds_at};
+use super::feeds::{bridge, feeds_of};
 use super::node::{Cluster, DEADLINE, Node};
 use super::raft::{found, join, leads, three};
 use super::retained::retain;
@@ -26,7 +26,7 @@ fn cluster(size: usize, scrub_interval: Duration) -> Cluster {
 
 /// Queues messages 1 to 9 in a feed, and leaves them only in segments. Returns their IDs.
 async fn fill(nodes: &[&Node]) -> Vec<u64> {
-    let feeds = feeds_at(FEATURE_LEVEL_MAX, nodes[0]).await;
+    let feeds = feeds_of(nodes[0]).await;
     feeds.declare(1, bridge()).await.unwrap();
     let publication = |number| {
         let Command::Retain(change) = retain("t/a", &payload(number), Millis::NEVER) else {
@@ -51,7 +51,7 @@ async fn fill(nodes: &[&Node]) -> Vec<u64> {
 
 /// Reads the feed as a rule does.
 async fn expect(node: &Node, numbers: impl IntoIterator<Item = u64>) {
-    let member = feeds_at(FEATURE_LEVEL_MAX, node).await.join("f").await.unwrap();
+    let member = feeds_of(node).await.join("f").await.unwrap();
     let read = tokio::time::timeout(DEADLINE, member.read(99, 1 << 20)).await.unwrap().unwrap();
     let text = |queued: &Queued| queued.message.as_publish().unwrap().payload.to_vec();
     assert_eq!(
@@ -103,7 +103,7 @@ async fn damage_stops_neither_a_snapshot_transfer_nor_compaction() {
     expect(&c, 1..=9).await;
 
     let file = corrupt(&cluster.path(1), 9);
-    feeds_at(FEATURE_LEVEL_MAX, &b).await.remove("f", &ids[..7]).await.unwrap();
+    feeds_of(&b).await.remove("f", &ids[..7]).await.unwrap();
     b.raft.messages().request_snapshot();
     soon("it is repaired", || !file.exists() && locate(&cluster.path(1), 9).is_some()).await;
     expect(&b, 8..=9).await;

@@ -1,7 +1,6 @@
 //! The order of a client's events and messages, across connections and brokers.
 
 use broker_config::RuleSpec;
-use broker_core::cluster_state::FEATURE_LEVEL_MAX;
 use broker_integration_spec::RuleRecord;
 use broker_policy::Record;
 use serde_json::{from_value, json};
@@ -20,7 +19,6 @@ fn a_rule_sees_a_roaming_clients_connects_messages_and_disconnects_in_order() {
         from_value(json!({"name": "r", "sql": sql, "ordered": true, "actions": actions})).unwrap();
     brokers[0].upsert(&policy(&["pump"]), vec![Record::of(&RuleRecord(spec)).unwrap()]);
     for broker in &brokers {
-        broker.until_feature_level(FEATURE_LEVEL_MAX.into());
         until(broker, "r", |status| status.queue.is_some());
     }
     let (mut observer, mut taken_over) = (brokers[0].plain("observer"), Vec::new());

@@ -123,7 +123,6 @@ fn every_message_arrives_once_while_the_target_the_link_and_a_broker_fail() {
         ));
     }
     let (proxy, mut brokers) = (Proxy::start(&postgres.server.address()), Broker::cluster(3));
-    brokers.iter().for_each(|broker| broker.until_feature_level(5));
     // The rules come before their sink, and collect messages without it.
     let with_rules = brokers[0].upsert(&policy(&["pump"]), RULES.map(rule).into());
     for broker in &brokers {

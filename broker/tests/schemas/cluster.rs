@@ -1,6 +1,6 @@
 //! Schemas replicated across a cluster.
 
-use broker_admin_api::IntegrationState::{Failed, Running, Starting};
+use broker_admin_api::IntegrationState::{Failed, Running};
 use broker_admin_api::SchemaOutcome::{Disconnected, Diverted, Flagged, Refused};
 use broker_admin_api::{
     AuditPage, DeadLettersTaken, FlaggedList, Gathered, IntegrationList, IntegrationState,
@@ -33,11 +33,6 @@ fn schema(name: &str, action: &str) -> Record {
 
 /// Adds or replaces records, and waits until all brokers enforce them.
 fn set(brokers: &[Broker], before: &Policy, records: Vec<Record>) -> Policy {
-    brokers[0].until_feature_level(6);
-    set_at_any_level(brokers, before, records)
-}
-
-fn set_at_any_level(brokers: &[Broker], before: &Policy, records: Vec<Record>) -> Policy {
     let after = brokers[0].upsert(before, records);
     brokers.iter().for_each(|broker| broker.until_enforced(&after.revision().to_string()));
     after
@@ -125,20 +120,8 @@ fn a_diverted_message_outlives_the_broker_that_acknowledged_it() {
 }
 
 #[test]
-fn a_schema_stays_starting_at_a_feature_level_that_cannot_validate_durable_wills() {
-    let brokers =
-        Broker::cluster_with(1, |raw| raw.cluster.as_mut().unwrap().feature_level_max = Some(5));
-    brokers[0].until_feature_level(5);
-    set_at_any_level(&brokers, &policy(&["pump"]), vec![schema("t", "refuse")]);
-    assert_refused(&mut brokers[0].plain("pump"), "t", BAD, TOO_HOT);
-    let states = Vec::from_iter(brokers[0].status().integrations.iter().map(|it| it.state));
-    assert_eq!(states, [Starting]);
-}
-
-#[test]
 fn a_broker_that_missed_a_schema_while_down_enforces_it_on_its_first_client() {
     let mut brokers = Broker::cluster(3);
-    brokers[0].until_feature_level(6);
     brokers[2].process.stop();
     set(&brokers[..2], &policy(&["pump"]), vec![schema("t", "refuse")]);
     brokers[2].restart();
@@ -230,7 +213,6 @@ fn after_a_restore_schemas_apply_to_the_first_client_and_flagged_messages_are_ke
 #[test]
 fn after_the_operators_restore_a_login_waits_for_the_schemas_that_the_backup_lacks() {
     let before = Broker::cluster(1);
-    before[0].until_feature_level(6);
     let (_, backup) = before[0].call_bytes("GET", path::BACKUP, b"");
     let next = Broker::start();
     let upload = connection(next.process.admin, &next.administrator)

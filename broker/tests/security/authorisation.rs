@@ -189,7 +189,6 @@ impl Drop for World {
 impl World {
     fn new(seed: u64) -> Self {
         let broker = Broker::cluster_of(program().get_program().as_ref(), 1, configure).remove(0);
-        broker.until_feature_level(10);
         let admin = connection(broker.process.admin, &broker.pki.administrator()).unwrap();
         let mut random = Generator(seed);
         let (reference, policy) = (random.policy(), policy(&["pump"]));

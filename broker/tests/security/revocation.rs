@@ -5,9 +5,7 @@ use std::time::Duration;
 
 use broker_admin_api::{AuditPage, path};
 use broker_policy::{Record, RecordKey};
-use broker_revocation::{
-    IssuerId, List, REVOCATION_LEVEL, Reason, Revocation, RevokeRequest, Shard,
-};
+use broker_revocation::{IssuerId, List, Reason, Revocation, RevokeRequest, Shard};
 use broker_tls::revoked::{CertificateId, RevokedSet};
 use operator_pki::LeafRequest;
 use rustls::ClientConfig;
@@ -61,9 +59,7 @@ impl Device {
 }
 
 fn cluster(size: usize) -> Vec<Broker> {
-    let brokers = Broker::cluster(size);
-    brokers.iter().for_each(|broker| broker.until_feature_level(REVOCATION_LEVEL.into()));
-    brokers
+    Broker::cluster(size)
 }
 
 #[track_caller]
@@ -205,16 +201,9 @@ fn suspending_or_deleting_a_user_closes_its_connections_with_administrative_acti
 }
 
 #[test]
-fn a_cluster_below_the_feature_level_or_a_bad_entry_revokes_nothing() {
-    let capped = |raw: &mut broker_config::RawConfig| {
-        raw.cluster.as_mut().unwrap().feature_level_max = Some(4);
-    };
-    let (old, new) = (&Broker::cluster_with(1, capped)[0], &cluster(1)[0]);
-    for (broker, serial, said) in [
-        (old, "4f0a4f0a4f0a4f0a", "needs feature level 5"),
-        (new, "4f", "by its file"),
-        (new, "pump", "hexadecimal"),
-    ] {
+fn a_bad_entry_revokes_nothing() {
+    let broker = &cluster(1)[0];
+    for (serial, said) in [("4f", "by its file"), ("pump", "hexadecimal")] {
         let body = json!({"certificates": [{"serial": serial}]}).to_string();
         let (code, answer) = broker.call("POST", path::REVOCATIONS, &body);
         assert!(code >= 400 && answer.contains(said), "{code} {answer}");

@@ -59,7 +59,6 @@ impl Caller {
 }
 
 fn with_roles(brokers: Vec<Broker>) -> Vec<Broker> {
-    brokers.iter().for_each(|broker| broker.until_feature_level(AdminRole::FEATURE_LEVEL.into()));
     brokers
 }
 
@@ -254,15 +253,6 @@ fn metrics_can_need_a_viewer_whose_token_survives_a_restart() {
     eventually("ready", || Caller::stranger(broker).call("GET", path::READYZ, "").0 == 200);
     Caller::stranger(broker).gets(path::METRICS, 401, "www-authenticate: Bearer");
     Caller::bearer(broker, &prometheus).gets(path::METRICS, 200, "mqtt_broker_connections");
-}
-
-#[test]
-fn below_the_feature_level_certificates_have_roles_and_tokens_are_refused() {
-    let brokers =
-        Broker::cluster_with(1, |raw| raw.cluster.as_mut().unwrap().feature_level_max = Some(3));
-    let request = json!({"name": "ci", "role": "viewer"});
-    post(&brokers[0], path::TOKENS, &request, 409, "FeatureLevelTooLow");
-    Caller::ada(&brokers[0], Viewer).gets(path::BACKUP, 403, "");
 }
 
 #[test]

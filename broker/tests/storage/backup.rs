@@ -307,7 +307,6 @@ fn the_queue_of_a_rule_outlives_a_restore_and_reaches_brokers_that_join() {
         eventually("the messages wait", || queue().filter(|queue| queue.messages == count));
     };
     let before = Broker::founded();
-    before.until_feature_level(5);
     let policy = crate::support::node::policy(&["pump"]);
     let policy = set_rule(&before, &policy, &json!({"sink": {"name": "missing"}}));
     has_queued(&before, 0);

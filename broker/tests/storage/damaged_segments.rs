@@ -45,7 +45,6 @@ fn fill(brokers: &[Broker]) {
 }
 
 fn fill_through(brokers: &[Broker], filter: &str) {
-    brokers.iter().for_each(|broker| broker.until_feature_level(7));
     backend(&brokers[0]).subscribe(filter, 1);
     let mut publisher = brokers[0].plain("publisher");
     for number in 1..=COUNT {

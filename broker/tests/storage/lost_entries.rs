@@ -122,7 +122,6 @@ fn after_an_undetectable_rollback(role: Role) -> Vec<Broker> {
     let mut brokers = cluster(3, &table("plant", ROOMY));
     publish(&brokers[0], "plant/a", 0..5);
     brokers.iter().for_each(|broker| replay(broker).expect(0..5));
-    brokers.iter().for_each(|broker| broker.until_feature_level(9));
     let lagging = with_role(&brokers, role);
     brokers.swap(2, lagging);
     brokers[1].process.signal("STOP");
@@ -173,7 +172,6 @@ fn a_volume_from_before_the_cluster_grew_does_not_stay_a_cluster_of_its_own() {
     let mut earlier = Files::new();
     let mut brokers = Broker::cluster_founded_by(3, |first| {
         first.found();
-        first.until_feature_level(9);
         earlier = read_all(paths(&first.raw.data_dir));
     });
     brokers[0].set_policy(&policy(&["pump"]));
@@ -262,7 +260,6 @@ fn the_only_voter_keeps_a_session_that_a_damaged_disconnect_entry_extended() {
 #[test]
 fn the_only_voter_repairs_a_log_without_space_for_a_second_copy_even_if_interrupted() {
     let (mut broker, data) = (Broker::founded(), tempfile::tempdir().unwrap());
-    broker.until_feature_level(9);
     let Some(disk) = SmallDisk::under(&mut broker, data.path()) else { return };
     backend(&broker).subscribe("kept", 1);
     let mut publisher = broker.plain("publisher");

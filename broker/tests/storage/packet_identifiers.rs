@@ -10,7 +10,6 @@ use crate::support::client::{Client, PUBCOMP, PUBLISH, PUBREC, PUBREL, packet};
 use crate::support::eventually;
 
 fn subscribe(broker: &Broker) -> Client {
-    broker.until_feature_level(9);
     let (mut subscriber, _) = broker.durable("subscriber");
     subscriber.subscribe("news/#", 2);
     subscriber

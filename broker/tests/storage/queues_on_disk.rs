@@ -121,7 +121,6 @@ fn a_broker_that_missed_a_snapshot_gets_the_segments_and_serves_from_them_after_
     const COUNT: u8 = 160;
     let large = |number: u8| vec![number; 1_000_000];
     let mut brokers = Broker::cluster_with(3, |raw| raw.sessions.queued_bytes_max = 1 << 30);
-    brokers.iter().for_each(|broker| broker.until_feature_level(7));
     backend(&brokers[0]).subscribe("kept", 1);
     brokers[2].process.stop();
     let mut publisher = brokers[0].plain("publisher");

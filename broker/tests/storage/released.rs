@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::fs;
 
 use broker_admin_api::path;
-use broker_core::cluster_state::{FEATURE_LEVEL_MAX, Feature};
+use broker_core::cluster_state::FEATURE_LEVEL_MAX;
 use broker_policy::Record;
 use broker_records::{Opaque, RecordKey};
 use mqtt_client::{Message, Options, QoS, Session};
@@ -22,6 +22,12 @@ use crate::support::node::policy;
 const ROUNDS: [&str; 2] = ["snapshot", "log"];
 const FOR_EVER: Session = Session::Resumed { seconds: u32::MAX };
 const BANNED: u8 = 0x8A;
+/// The first feature level with schemas, extensions, bans and the authors of retained messages.
+const SCHEMAS_FROM: u16 = 6;
+/// The first with replicated wills.
+const WILLS_FROM: u16 = 7;
+/// The first with streams.
+const STREAMS_FROM: u16 = 8;
 
 fn record(kind: &str, name: &str, mut body: Value) -> Record {
     body["name"] = name.into();
@@ -38,14 +44,14 @@ fn records(level: u16) -> Vec<Record> {
         rule("waiting", "payload", json!({"sink": {"name": "absent"}})),
         rule("failing", "payload.field", json!({"republish": {"topic": "out"}})),
     ];
-    if Feature::Verdicts.is_enabled_at(level) {
+    if level >= SCHEMAS_FROM {
         let schema = json!({"topics": ["checked"], "on_failure": {"action": "flag"},
             "versions": [{"version": 1, "json_schema": {"source": "{}"}}]});
         records.push(record("schema", "json", schema));
         let (module, keys) = (hook("publish", "REFUSE"), "topics = ['refused']");
         records.extend(crate::extensions::records("guard", &module, &["publish"], keys));
     }
-    if Feature::Streams.is_enabled_at(level) {
+    if level >= STREAMS_FROM {
         let stream = json!({"topics": ["data"], "groups": [{"name": "readers"}],
             "retention": {"bytes": 1 << 20}});
         records.push(record("stream", "history", stream));
@@ -57,7 +63,7 @@ fn records(level: u16) -> Vec<Record> {
 fn restart(broker: &mut Broker, level: u16) {
     broker.raw.sessions.expiry_max_seconds = u32::MAX;
     broker.raw.sessions.durable_cache_bytes = 1;
-    broker.raw.retained.check_source = Feature::RetainedAuthors.is_enabled_at(level);
+    broker.raw.retained.check_source = level >= SCHEMAS_FROM;
     broker.restart();
     eventually("the broker is ready", || broker.status().ready);
 }
@@ -85,7 +91,7 @@ fn write_round(broker: &Broker, level: u16, index: usize) -> Client {
     retain(&mut author, &format!("retained/{round}"), round.as_bytes());
     let revoked = json!({"certificates": [{"serial": format!("4f0a4f0a4f0a4f0{index}")}]});
     ask::<Value>(broker, path::REVOCATIONS, &revoked);
-    if Feature::Bans.is_enabled_at(level) {
+    if level >= SCHEMAS_FROM {
         let ban = json!({"kind": "client_id", "value": round, "until": u32::MAX});
         ask::<Value>(broker, path::BANS, &ban);
     }
@@ -93,7 +99,7 @@ fn write_round(broker: &Broker, level: u16, index: usize) -> Client {
     let topic = format!("will/{round}");
     let will = Message { retain: true, ..Message::new(&topic, b"gone", QoS::AtLeastOnce) };
     let device = log_in(broker, Options::new(&topic).will(delayed_will(will, 0)));
-    if Feature::KeptWills.is_enabled_at(level) {
+    if level >= WILLS_FROM {
         eventually("the will is kept", || {
             broker.metric(r#"kept_wills{unit="messages"}"#) > index as u64
         });
@@ -104,13 +110,13 @@ fn write_round(broker: &Broker, level: u16, index: usize) -> Client {
 /// Waits until each queue and list has one entry for each of these rounds.
 fn until_kept(broker: &Broker, level: u16, rounds: usize) {
     let metrics = [
-        (Feature::Feeds, "revoked_certificates"),
-        (Feature::Feeds, r#"integration_queue_messages{kind="rule",name="waiting"}"#),
-        (Feature::Feeds, r#"integration_dead_letters{kind="rule",name="failing"}"#),
-        (Feature::Verdicts, r#"schema_flagged_messages{schema="json"}"#),
-        (Feature::Streams, r#"stream_messages{stream="history"}"#),
+        (0, "revoked_certificates"),
+        (0, r#"integration_queue_messages{kind="rule",name="waiting"}"#),
+        (0, r#"integration_dead_letters{kind="rule",name="failing"}"#),
+        (SCHEMAS_FROM, r#"schema_flagged_messages{schema="json"}"#),
+        (STREAMS_FROM, r#"stream_messages{stream="history"}"#),
     ];
-    for (_, metric) in metrics.iter().filter(|(feature, _)| feature.is_enabled_at(level)) {
+    for (_, metric) in metrics.iter().filter(|(from, _)| level >= *from) {
         eventually(metric, || {
             let (_, page) = broker.call("GET", path::METRICS, "");
             anyhow::ensure!(
@@ -138,7 +144,7 @@ fn force_snapshot(broker: &Broker) {
 fn assert_opens(broker: &mut Broker, level: u16) {
     broker.process.binary = crate::support::process::PROGRAM.into();
     restart(broker, level);
-    broker.until_feature_level(FEATURE_LEVEL_MAX.into());
+    assert_eq!(broker.status().cluster_feature_level, u32::from(FEATURE_LEVEL_MAX));
     until_kept(broker, level, ROUNDS.len());
     let letters: Value = ask(broker, path::DEAD_LETTERS_LIST, &json!({"name": "failing"}));
     let mut offline = log_in(broker, Options::new("offline").session(FOR_EVER));
@@ -147,19 +153,19 @@ fn assert_opens(broker: &mut Broker, level: u16) {
         assert_eq!(offline.acknowledged_message(), round.as_bytes());
         let mut reader = broker.plain("reader");
         reader.subscribe(&format!("retained/{round}"), 0);
-        if !Feature::RetainedAuthors.is_enabled_at(level) {
+        if level < SCHEMAS_FROM {
             assert_eq!(reader.message().1, round.as_bytes());
             continue;
         }
         assert_eq!(reader.publish_acknowledged("refused", b""), 0x87, "the extension runs");
         let mut banned = Client::plain(broker.process.listener("plain"));
         assert_eq!(banned.connect(round, Some("pump"), b"secret"), BANNED);
-        if Feature::KeptWills.is_enabled_at(level) {
+        if level >= WILLS_FROM {
             reader.subscribe(&format!("will/{round}"), 0);
             assert_eq!(reader.message().1, b"gone");
         }
     }
-    if Feature::RetainedAuthors.is_enabled_at(level) {
+    if level >= SCHEMAS_FROM {
         let withheld = r#"messages_dropped_total{reason="retained_withheld"}"#;
         eventually("the deleted author's messages are withheld", || broker.metric(withheld) >= 2);
     }
@@ -178,7 +184,7 @@ fn the_state_and_the_metrics_of_the_previous_version_survive_an_upgrade() {
     let Some(previous) = test_kit::previous("mqtt-broker") else { return };
     let broker = &mut Broker::cluster_of(&previous, 1, |_| {})[0];
     let level = u16::try_from(broker.status().feature_level).unwrap();
-    broker.until_feature_level(level.into());
+    eventually("the level rises", || broker.metric("feature_level") == u64::from(level));
     broker.process.stop();
     restart(broker, level);
     let users = policy(&["pump", "author"]);

@@ -73,7 +73,6 @@ fn a_restored_orphan_gets_a_new_deadline_and_is_adopted() {
     let (original, plant) = (Broker::cluster(1), table("plant", ROOMY));
     let with_stream = add_streams(&original, &plant);
     publish(&original[0], "plant/a", 0..300);
-    original[0].until_feature_level(9);
     let roles = policy(&["pump"]).records().records().map(|it| (**it).clone()).collect();
     let prune = with_stream.change(roles, vec![RecordKey::of::<StreamRecord>("plant")]).unwrap();
     let prune = serde_json::to_string(&prune).unwrap();

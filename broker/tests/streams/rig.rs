@@ -53,7 +53,6 @@ pub(crate) fn cluster(size: usize, tables: &str) -> Vec<Broker> {
 
 /// Adds the streams and the replay permission to a new cluster, and returns its policy.
 pub(crate) fn add_streams(brokers: &[Broker], tables: &str) -> Policy {
-    brokers.iter().for_each(|broker| broker.until_feature_level(8));
     let (before, tables) = (policy(&["pump"]), tables.parse::<toml::Table>().unwrap());
     let specs = tables["stream"].as_array().unwrap();
     let record = |spec: &toml::Value| Record::of(&StreamRecord(spec.clone().try_into().unwrap()));

@@ -88,7 +88,6 @@ fn damage_that_a_reader_or_a_start_finds_is_repaired_from_a_peer() {
 #[test]
 fn a_qos_2_reader_gets_its_queue_once_despite_damage_a_leader_failure_and_retention() {
     let mut brokers = Broker::cluster_with(3, |raw| raw.sessions.durable_cache_bytes = 1);
-    brokers.iter().for_each(|broker| broker.until_feature_level(9));
     add_streams(&brokers, &table("plant", "retention.bytes = 1048576"));
     publish(&brokers[0], "plant/a", 0..COUNT);
     let leader = eventually("a broker leads", || {

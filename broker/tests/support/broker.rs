@@ -264,10 +264,6 @@ impl Broker {
         eventually("the policy is enforced", || self.status().policy.enforced_revision == revision);
     }
 
-    pub(crate) fn until_feature_level(&self, level: u64) {
-        eventually("the feature level rises", || self.metric("feature_level") >= level);
-    }
-
     /// A client on the plaintext listener, if the broker accepts it now.
     pub(crate) fn try_log_in(&self, client_id: &str, username: &str) -> Option<Client> {
         let connect = connect(client_id, Some(username), b"secret", true);

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
 use broker_admin_api::path;
-use broker_revocation::{REVOCATION_LEVEL, Reason, Revocation, RevokeRequest, Serial};
+use broker_revocation::{Reason, Revocation, RevokeRequest, Serial};
 use clap::value_parser;
 use futures::{StreamExt as _, TryStreamExt as _};
 use mqtt_client::{Error, Options, ReasonCode};
@@ -60,7 +60,6 @@ pub fn main(args: &RevocationArgs) -> Result<()> {
     );
     let program = binaries(args.binaries.as_deref())?.join("mqtt-broker");
     let brokers = Brokers::on_loopback_with(&program, BROKERS, 0, with_client_certificates)?;
-    brokers.until_all("supports revocation", |it| it.cluster_feature_level >= REVOCATION_LEVEL)?;
     runtime()?.block_on(Harness { brokers }.measure(args))
 }
 

@@ -122,9 +122,6 @@ pub(crate) async fn commit(cluster: &Cluster, edit: &Edit) {
     loop {
         for node in cluster.nodes() {
             let records = Records::new(node.raft.clone());
-            if !records.is_writable() {
-                continue;
-            }
             let plan = |_: &Policy| (edit.clone(), ());
             let actor = Actor::new(Via::Object, "editor");
             let Ok(edited) = records.edit(&actor, plan).await else { continue };

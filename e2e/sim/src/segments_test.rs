@@ -24,7 +24,7 @@ fn payload(seq: u64) -> String {
     format!("<{seq:04}>").repeat(5)
 }
 
-/// Each entry queues five messages, and acknowledges four older ones. Level 7 begins at entry 8.
+/// Each entry queues five messages, and acknowledges four older ones.
 fn entry(index: u64) -> CommandBatch {
     let (mut operations, qos) = (Vec::new(), QoS::AtLeastOnce);
     let mut add = |operation: Operation<'_>| assert!(operation.encode(&mut operations));
@@ -55,7 +55,7 @@ fn entry(index: u64) -> CommandBatch {
     let origin = BatchOrigin { node: NodeId(1), start: 1, seq: index, settled: index };
     let (limits, operations) = (Default::default(), operations.into());
     let commands = [
-        Command::RaiseFeatureLevel { level: if index < 8 { 5 } else { FEATURE_LEVEL_MAX } },
+        Command::RaiseFeatureLevel { level: FEATURE_LEVEL_MAX },
         Command::Sessions(SessionBatch {
             origin,
             now: Millis(1),

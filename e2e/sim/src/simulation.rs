@@ -146,7 +146,7 @@ async fn play(seed: u64, network: Network, history: &History) {
         return history.violate(format!("liveness: {missing}"));
     }
     if let Some(observers) = observers
-        && let Some(wrong) = observers.rest(&cluster).await
+        && let Some(wrong) = observers.rest().await
     {
         history.violate(wrong);
     }

@@ -106,7 +106,11 @@ async fn round(up: &LocalUp, edit: Edit, name: &str) -> Result<f64> {
 }
 
 fn cluster(tls: &Value) -> Value {
-    manifest("MqttCluster", "fleet", json!({"version": "0.1.0", "replicas": 3, "tls": tls}))
+    manifest(
+        "MqttCluster",
+        "fleet",
+        json!({"version": env!("CARGO_PKG_VERSION"), "replicas": 3, "tls": tls}),
+    )
 }
 
 fn user(name: &str, suspended: bool) -> Value {

@@ -49,11 +49,14 @@ pub(super) async fn refused(cluster: &Cluster) -> Result<()> {
     let base = |kind: &str, spec: serde_json::Value| json!({"apiVersion": "mqtt.dunlin.io/v1alpha1", "kind": kind, "metadata": {"name": "bad"}, "spec": spec});
     let reference = json!({"name": NAME});
     let cases = [
-        (base("MqttCluster", json!({"version": "0.1.0", "replicas": 2})), "replicas"),
+        (
+            base("MqttCluster", json!({"version": env!("CARGO_PKG_VERSION"), "replicas": 2})),
+            "replicas",
+        ),
         (
             base(
                 "MqttCluster",
-                json!({"version": "0.1.0", "replicas": 3, "listeners": [{"name": "plain", "protocol": "mqtt", "port": 1883}]}),
+                json!({"version": env!("CARGO_PKG_VERSION"), "replicas": 3, "listeners": [{"name": "plain", "protocol": "mqtt", "port": 1883}]}),
             ),
             "acknowledgePlaintext",
         ),

@@ -56,10 +56,6 @@
   minute: 2
   fires: [MqttNoLeader]
   quiet: [MqttNoQuorum]
-- name: older brokers know no leader
-  series: [*three, *followers, *linked, '0,1,2 raft_has_leader{} 0x30']
-  minute: 2
-  fires: [MqttNoLeader]
 - name: an election
   series: [*three, *followers, *linked, '0,1,2 raft_hears_leader{} 1 1 0']
   minute: 2

@@ -17,12 +17,9 @@ use crate::rumqttc_checks::{Users, telemetry};
 use crate::rumqttc_client::Version;
 
 /// Writes the MqttCluster, with a session expiry long enough for a permanent fixture.
-fn put_cluster(dir: &Path, founded_from: &str, level: Option<u16>) -> Result<()> {
-    let mut spec = json!({"version": "0.1.0", "replicas": 3, "foundedFrom": founded_from,
+fn put_cluster(dir: &Path, founded_from: &str) -> Result<()> {
+    let spec = json!({"version": "0.1.0", "replicas": 3, "foundedFrom": founded_from,
         "sessions": {"expiryMax": "876000h"}});
-    if let Some(level) = level {
-        spec["brokerConfig"] = json!({"cluster": {"feature_level_max": level}});
-    }
     Ok(fs::write(dir.join("manifests/cluster.yaml"), cluster_manifest("fleet", spec).to_string())?)
 }
 
@@ -31,8 +28,8 @@ fn start(operator: &Path, dir: &Path, state: &str) -> Result<LocalUp> {
 }
 
 /// Bootstraps a cluster from `state.backup`.
-fn restored(operator: &Path, dir: &Path, state: &str, level: Option<u16>) -> Result<LocalUp> {
-    put_cluster(dir, "Backup", level)?;
+fn restored(operator: &Path, dir: &Path, state: &str) -> Result<LocalUp> {
+    put_cluster(dir, "Backup")?;
     let up = start(operator, dir, state)?;
     wait_for_backup(&up, &tokio::runtime::Runtime::new()?)?;
     admin(&up, dir, "'/v1/cluster/restore?allow_foreign=true' -X POST -T state.backup")?;
@@ -42,10 +39,10 @@ fn restored(operator: &Path, dir: &Path, state: &str, level: Option<u16>) -> Res
 
 /// Has an operator write `state.backup`, `state` and, if supported, `archive.backup`. The state is
 /// restored from the backup, so its data directories have a snapshot followed by log entries.
-fn write(operator: &Path, dir: &Path, level: Option<u16>) -> Result<()> {
+fn write(operator: &Path, dir: &Path) -> Result<()> {
     let runtime = tokio::runtime::Runtime::new()?;
     quickstart(dir)?;
-    put_cluster(dir, "New", level)?;
+    put_cluster(dir, "New")?;
     let first = start(operator, dir, "first")?;
     wait_until_ready(&first)?;
     runtime.block_on(store(&Users::of(&first)?))?;
@@ -53,7 +50,7 @@ fn write(operator: &Path, dir: &Path, level: Option<u16>) -> Result<()> {
     drop(first);
     fs::remove_dir_all(dir.join("first"))?;
 
-    let up = restored(operator, dir, "state", level)?;
+    let up = restored(operator, dir, "state")?;
     runtime.block_on(async {
         let mut pump = Users::of(&up)?.pump(Version::V5, 1).await?;
         ensure!(pump.publish(&telemetry("later"), "44", 1, true).await?, "it is acknowledged");
@@ -92,10 +89,10 @@ fn has_everything(up: &LocalUp, [password, ca]: &[Vec<u8>; 2]) -> Result<()> {
 fn opens(dir: &Path, has_archive: bool) -> Result<()> {
     let operator = binaries().join("mqtt-operator");
     let issued = [fs::read(dir.join("password"))?, fs::read(dir.join("ca.crt"))?];
-    put_cluster(dir, "Backup", None)?;
+    put_cluster(dir, "Backup")?;
     has_everything(&start(&operator, dir, "state")?, &issued).context("the laptop state")?;
 
-    let up = restored(&operator, dir, "from-backup", None).context("the backup")?;
+    let up = restored(&operator, dir, "from-backup").context("the backup")?;
     let runtime = tokio::runtime::Runtime::new()?;
     runtime.block_on(is_stored(&Users::of(&up)?)).context("the backup")?;
     drop(up);
@@ -175,9 +172,8 @@ fn data_stored_at_feature_level_10_opens() -> Result<()> {
 fn the_state_backup_and_archive_of_the_previous_version_open() -> Result<()> {
     let previous = test_kit::previous("mqtt-operator");
     let (Some(previous), true) = (previous, test_kit::has(&["curl"])) else { return Ok(()) };
-    let level = std::env::var("DUNLIN_STORE_LEVEL").ok().map(|level| level.parse()).transpose()?;
     let dir = tempfile::tempdir()?;
-    write(&previous, dir.path(), level)?;
+    write(&previous, dir.path())?;
     test_kit::store("laptop", dir.path());
     opens(dir.path(), dir.path().join("archive.backup").exists())
 }

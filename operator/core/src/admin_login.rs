@@ -41,16 +41,6 @@ pub enum Denial {
     /// The cluster does not exist, or has no CA yet.
     #[error("the operator has no certificate authority for this cluster: see the cluster's status")]
     NoAuthority,
-    /// The feature level is unknown.
-    #[error("the operator cannot reach any broker, so only administrators get a certificate")]
-    NoBrokerAnswers,
-    /// An older broker would treat the holder as an administrator.
-    #[error(
-        "only administrators get a certificate below feature level {}: upgrade the cluster \
-         (spec.version)",
-        AdminRole::FEATURE_LEVEL
-    )]
-    BrokersTooOld,
     /// The request or the CA is malformed.
     #[error("{0}")]
     NotSigned(String),
@@ -161,33 +151,9 @@ impl<'a> Requester<'a> {
     }
 }
 
-/// Checks that the brokers enforce a certificate's role. `levels` has the supported feature level
-/// and the cluster's level, as reported by each reachable broker.
-///
-/// # Errors
-/// [`Denial::NoBrokerAnswers`], [`Denial::BrokersTooOld`].
-pub fn check_levels(levels: &[(u32, u32)]) -> Result<(), Denial> {
-    let known = levels.iter().map(|(known, _)| *known).min();
-    // A joining broker has not yet received the cluster's feature level.
-    let reached = levels.iter().map(|(_, reached)| *reached).max();
-    match known.min(reached) {
-        None => Err(Denial::NoBrokerAnswers),
-        Some(..AdminRole::FEATURE_LEVEL) => Err(Denial::BrokersTooOld),
-        Some(_) => Ok(()),
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn a_lower_role_requires_all_brokers_to_support_roles() {
-        assert_eq!(check_levels(&[(4, 4), (4, 1)]), Ok(()));
-        assert_eq!(check_levels(&[(4, 3), (4, 3)]), Err(Denial::BrokersTooOld));
-        assert_eq!(check_levels(&[(4, 4), (3, 1)]), Err(Denial::BrokersTooOld));
-        assert_eq!(check_levels(&[]), Err(Denial::NoBrokerAnswers));
-    }
 
     #[test]
     fn a_login_request_gets_neither_the_operators_name_nor_more_than_an_hour() {

@@ -35,8 +35,6 @@ const BACKUP_STARTS_WITHIN: Duration = Duration::from_secs(60);
 /// The kubelet takes up to two minutes to propagate a restored CA to a running broker.
 const RESTORE_STARTS_WITHIN: Duration = Duration::from_secs(180);
 const RETRY: Duration = Duration::from_millis(250);
-/// Below this feature level, archives are self-contained, so they still restore after a rollback.
-const INCREMENTAL_LEVEL: u32 = 9;
 
 /// One run of an MqttBackup.
 #[derive(Debug, Serialize, Deserialize)]
@@ -195,8 +193,7 @@ pub(super) async fn download_state(
             best.ok_or_else(|| Reason::BrokerFailed.with_message("no broker is running"))?;
         let status = status.map_err(broker_failure)?;
         let revision = short_revision(&status.policy.enforced_revision);
-        let known = known.filter(|_| status.cluster_feature_level >= INCREMENTAL_LEVEL).cloned();
-        let state = admin.download_backup(broker, known).await.map_err(broker_failure)?;
+        let state = admin.download_backup(broker, known.cloned()).await.map_err(broker_failure)?;
         Ok((revision, state.map_err(broker_failure).boxed()))
     };
     retry_for(BACKUP_STARTS_WITHIN, attempt).await

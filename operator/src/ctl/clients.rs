@@ -161,7 +161,7 @@ async fn describe(session: &Session, brokers: &Brokers, client_id: &str) -> Resu
     Ok(CommandOutput { text, json: json!(detail), is_success: true })
 }
 
-/// The client's latest refusal, and its last connection events. Older brokers have neither.
+/// The client's latest refusal, and its last connection events.
 async fn connection_history(brokers: &Brokers, request: ClientRequest) -> [String; 2] {
     let Ok(broker) = brokers.most_up_to_date().await else { return Default::default() };
     let client_id = Some(request.client_id.clone());

@@ -67,13 +67,12 @@ pub(super) async fn run_devices(session: &Session, args: &DevicesArgs) -> Result
 
 fn device_table(devices: &[Device]) -> String {
     let rows = devices.iter().map(|it| {
-        // Older brokers send no headline, and do not say whether a refusal still applies.
-        let refusal = it.refusal.as_ref().and_then(|refusal| match &it.refusal_headline {
-            Some(headline) => it.is_refusal_current.then(|| match &refusal.topic {
+        let refusal = it.refusal.as_ref().zip(it.refusal_headline.as_ref());
+        let refusal = refusal.filter(|_| it.is_refusal_current).map(|(refusal, headline)| {
+            match &refusal.topic {
                 Some(topic) => format!("{headline} (topic {topic})"),
                 None => headline.clone(),
-            }),
-            None => Some(refusal.summary()),
+            }
         });
         let (user, seen) = (or_dash(it.username.as_ref()), format_age(it.last_seen_ms));
         let published = format_published(it);

@@ -149,8 +149,7 @@ pub(super) async fn send_revocations(
         let certificates = batch.iter().cloned().chain(keys).collect();
         let request = RevokeRequest { certificates, no_wait };
         let revoked: Revoked = brokers.post_json(broker, path::REVOCATIONS, &request).await?;
-        // An older broker counts the keys too.
-        total = Revoked { added: total.added + revoked.added.min(batch.len()), ..revoked };
+        total = Revoked { added: total.added + revoked.added, ..revoked };
     }
     Ok(total)
 }

@@ -20,7 +20,6 @@ use super::command_context::Session;
 use super::devices::{format_age, list_devices};
 use super::output::{CommandOutput, columns, printable};
 use super::progress::write_stderr;
-use crate::broker_admin::BrokerAdmin as _;
 
 /// Enough for 100,000 rows, which is what local mode can load from one file.
 const FILE_BYTES_MAX: u64 = 32 << 20;
@@ -203,9 +202,8 @@ pub(super) async fn list(session: &Session, args: &ListArgs) -> Result<CommandOu
     let (mut users, cluster) = args.selection.users(session).await?;
     let brokers =
         Brokers::for_cluster(&session.in_cluster_namespace(users.first()), &cluster).await?;
-    let (broker, mut query) = (brokers.most_up_to_date().await?, DeviceQuery::default());
-    // Older brokers list assigned client IDs anyway, and reject the field.
-    query.include_assigned = brokers.admin.status(broker).await?.cluster_feature_level >= 10;
+    let broker = brokers.most_up_to_date().await?;
+    let query = DeviceQuery { include_assigned: true, ..DeviceQuery::default() };
     let page = list_devices(&brokers, broker, query, usize::MAX).await?;
     ensure!(page.enabled, "the device registry is disabled: set spec.brokerConfig.devices.enabled");
     let mut seen = HashMap::new();

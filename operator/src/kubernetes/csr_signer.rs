@@ -11,16 +11,13 @@ use k8s_openapi::api::certificates::v1::{
 use kube::api::PostParams;
 use kube::{Api, ResourceExt as _};
 use kube_runtime::WatchStreamExt as _;
-use operator_core::admin_login::{Denial, NAMESPACE_LABEL, Requester, SIGNER, check_levels};
-use operator_core::cluster::names::REPLICAS_MAX;
+use operator_core::admin_login::{Denial, NAMESPACE_LABEL, Requester, SIGNER};
 use operator_pki::{Holder, sign_personal};
 
 use super::cache::watch_config;
-use super::cluster::admin_client_registry::endpoint;
 use super::error::{format_error, format_watch_error};
 use super::scope::{ClusterKey, Scope};
 use super::watch::watch;
-use crate::policy_sync::poll_statuses;
 
 /// The number of requests processed concurrently. The rest wait in the watch stream.
 const ANSWERS_MAX: usize = 8;
@@ -124,13 +121,6 @@ async fn sign(
     let role = role?;
     let prepared = scope.brokers.get(&key_of(requester)).ok_or(Denial::NoAuthority)?;
     let cluster = &prepared.cluster;
-    if role < AdminRole::Administrator {
-        let brokers: Vec<_> =
-            (0..REPLICAS_MAX).filter_map(|n| endpoint(scope, cluster, n)).collect();
-        let answers = poll_statuses(&*prepared.admin, &brokers, |_| false).await.by_broker;
-        let levels = answers.values().map(|of| (of.feature_level, of.cluster_feature_level));
-        check_levels(&levels.collect::<Vec<_>>())?;
-    }
     let holder = Holder {
         common_name: requester.common_name()?,
         unit: role.unit(),

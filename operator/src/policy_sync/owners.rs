@@ -5,7 +5,6 @@ use std::time::{Duration, Instant};
 use broker_policy::records::Ownership;
 use broker_policy::{PolicyChange, RecordKey};
 use operator_core::access_control::{BrokerStatuses, Driver};
-use operator_core::policy::OWNED_RECORDS_LEVEL;
 
 use super::push::RECORDS_PER_CHANGE;
 use super::{PolicySync, now};
@@ -37,9 +36,7 @@ impl PolicySync {
         let Some(leader) = brokers.iter().find(|broker| Some(&*broker.name) == leader) else {
             return;
         };
-        let mut levels = survey.by_broker.values().map(|status| status.cluster_feature_level);
-        if !levels.all(|level| level >= OWNED_RECORDS_LEVEL)
-            || driver.revision().is_none_or(|wanted| survey.applied_revision() != Some(wanted))
+        if driver.revision().is_none_or(|wanted| survey.applied_revision() != Some(wanted))
             || owners.next_check.is_some_and(|at| now() < at)
         {
             return;

@@ -349,7 +349,6 @@ async fn differing_access(
         };
         match admin.access_record(broker, &RightsName { kind, name: key.name().into() }).await {
             Ok(record) => running.push((key, Some(record))),
-            // Brokers of version 0.1.0 lack the route, and answer the same.
             Err(error) if error.reason() == Some(Reason::NotFound) => running.push((key, None)),
             Err(error) => return Err(classify_error(error)),
         }

@@ -38,8 +38,6 @@ pub(crate) struct IssueRequest<'a> {
     pub(crate) existing: Option<&'a SecretData>,
     /// The revoked certificates and keys.
     pub(crate) revoked: &'a List,
-    /// Why no password rotation can start, if none can.
-    pub(crate) overlap_obstacle: Option<ProblemReason>,
 }
 
 /// The desired credentials.
@@ -131,10 +129,9 @@ fn issue_password(
         provided,
         random: random::secure_bytes(),
         now,
-        overlap_obstacle: request.overlap_obstacle,
     })?;
     let (credential, renew_at) = (stored_credential(&data), next_update(&data));
-    let problem = waiting_problem(&data, request.overlap_obstacle);
+    let problem = waiting_problem(&data);
     Ok(Issued { credential, data, certificate: None, renew_at, problem })
 }
 

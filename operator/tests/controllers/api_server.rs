@@ -153,7 +153,7 @@ impl World {
         let params = PostParams::default();
         let clusters: Api<MqttCluster> = self.api();
         let cluster = serde_json::from_value(json!({"metadata": {"name": "fleet"},
-            "spec": {"version": "0.1.0", "storage": storage, "discovery": "kubernetes",
+            "spec": {"version": "0.4.0", "storage": storage, "discovery": "kubernetes",
                 "resources": {"requests": {"cpu": "1000m"}, "limits": {"memory": "1.5Gi", "cpu": 2}},
                 "podTemplate": odd_forms()}}));
         clusters.create(&params, &cluster.expect("cluster")).await.expect("created");

@@ -1,7 +1,7 @@
 //! Tests the revocation of access on a real API server.
 
 use broker_policy::{Record, RecordKey};
-use broker_revocation::{KeyId, REVOCATION_LEVEL, Reason, Revocation};
+use broker_revocation::{KeyId, Reason, Revocation};
 use http::{Method, Request};
 use k8s_openapi::api::core::v1::Secret;
 use kube::Client;
@@ -104,7 +104,6 @@ async fn on_a_real_api_server_a_recreated_user_rejects_its_earlier_certificate()
         return;
     };
     let world = World::new(clients, "again").await;
-    world.brokers.set_feature_level(3);
     let running = world.start_with_defaults().await;
     let earlier = world.certificate_begins("pump-2-mqtt").await;
     until_next_second().await;
@@ -128,7 +127,6 @@ async fn on_a_real_api_server_a_revoked_key_outlasts_its_user_and_the_brokers_da
         return;
     };
     let world = World::new(clients, "revoked-key").await;
-    world.brokers.set_feature_level(REVOCATION_LEVEL);
     world.apply(json!({})).await;
     let (request, x509) =
         (signing_request("valve"), json!({"x509": {"csrSecretRef": {"name": "csr"}}}));

@@ -46,7 +46,7 @@ fn api(world: &World, kind: &str) -> Api<DynamicObject> {
 
 async fn put(world: &World, kind: &str, name: &str, mut spec: Value) {
     match kind {
-        "MqttCluster" => spec["version"] = json!("0.1.0"),
+        "MqttCluster" => spec["version"] = json!("0.4.0"),
         _ => spec["clusterRef"] = json!({"name": "fleet"}),
     }
     let patch = Patch::Apply(manifest(kind, name, spec));
@@ -118,7 +118,7 @@ async fn broker(world: &World, founded_from: &str) -> Broker {
     for (key, content) in secret(world, "fleet-ca").await {
         write(at("s/secrets/fleet-ca").join(key), content);
     }
-    let spec = json!({"version": "0.1.0", "replicas": 1, "foundedFrom": founded_from});
+    let spec = json!({"version": "0.4.0", "replicas": 1, "foundedFrom": founded_from});
     write(at("m/fleet.json"), manifest("MqttCluster", "fleet", spec).to_string());
     let mut up = Command::new(OPERATOR);
     up.args(["local", "up", "-f", "m", "--state", "s"]).current_dir(&dir).stdout(Stdio::null());

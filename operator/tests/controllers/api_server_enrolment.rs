@@ -14,7 +14,6 @@ const CA: &str = "fleet-enrolment-ca";
 async fn on_a_real_api_server_the_enrolment_ca_stays_with_retained_volumes() {
     let Some(clients) = clients().await else { return };
     let world = World::new(clients, "enrolment").await;
-    world.brokers.set_feature_level(5);
     world.apply(json!({})).await;
     let (clusters, secrets) = (world.api::<MqttCluster>(), world.api::<Secret>());
     let clash = Patch::Merge(json!({"spec": {"enrolment": {"port": 8883}}}));

@@ -116,7 +116,6 @@ async fn on_a_real_api_server_a_gateway_accepts_the_routes_and_carries_a_message
         edit(world.api::<MqttCluster>(), "fleet", json!({"spec": spec}))
     };
     let edge = |section| json!({"name": "edge", "sectionName": section, "hostnames": [HOST]});
-    world.brokers.set_feature_level(9);
     world.apply(json!({})).await;
     route(edge("mqtt"), edge("web")).await;
     let running = world.start();

@@ -15,7 +15,6 @@ async fn on_a_real_api_server_a_provider_outlives_its_secret_and_an_edit_names_i
         return;
     };
     let world = World::new(clients, "identity").await;
-    world.brokers.set_feature_level(4);
     world.apply(json!({})).await;
     let source = json!({"name": "staff", "jwt": {"sharedSecretRef": {"name": "signing"}}});
     edit(world.api::<MqttCluster>(), "fleet", json!({"spec": {"authentication": [source]}})).await;

@@ -13,7 +13,6 @@ use super::streams::{STREAM, report};
 async fn on_a_real_api_server_the_first_sink_and_its_next_password_restart_no_broker() {
     let Some(clients) = clients().await else { return };
     let world = World::new(clients, "integrations").await;
-    world.brokers.set_feature_level(5);
     let running = world.start_with_defaults().await;
     let first = json!(world.api::<Pod>().get("fleet-0").await.expect("a pod"));
     assert!(first["spec"]["volumes"].to_string().contains(COPIES));
@@ -48,7 +47,6 @@ async fn on_a_real_api_server_the_first_sink_and_its_next_password_restart_no_br
 async fn on_a_real_api_server_a_stream_is_ready_and_shows_its_groups() {
     let Some(clients) = clients().await else { return };
     let world = World::new(clients, "streams").await;
-    world.brokers.set_feature_level(8);
     world.brokers.report_integrations(|one| one.stream = Some(report(false)));
     world.apply(json!({})).await;
     let listeners = json!([{"name": "web", "port": 8444, "protocol": "https"}]);

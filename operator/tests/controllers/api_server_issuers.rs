@@ -14,7 +14,6 @@ async fn on_a_real_api_server_a_missing_cert_manager_is_named() {
         return;
     };
     let world = World::new(clients, "issuers").await;
-    world.brokers.set_feature_level(5);
     world.apply(json!({})).await;
     let metadata = json!({"name": "root", "labels": {"mqtt.dunlin.io/watch": "true"}});
     let root = encoded(Company::new().0.root_pem().as_bytes());

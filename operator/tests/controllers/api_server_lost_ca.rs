@@ -43,7 +43,6 @@ async fn on_a_real_api_server_a_lost_ca_waits_for_its_copy_or_for_user_confirmat
     let Some(clients) = clients().await else { return };
     let world = World::new(clients, "lost").await;
     let (clusters, secrets) = (world.api::<MqttCluster>(), world.api::<Secret>());
-    world.brokers.set_feature_level(5);
     world.apply(json!({})).await;
     edit(clusters.clone(), "fleet", json!({"spec": {"enrolment": {}}})).await;
     let running = world.start();

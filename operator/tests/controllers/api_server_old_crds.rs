@@ -70,10 +70,10 @@ async fn on_a_real_api_server_old_crds_are_reported_and_delay_an_upgrade_that_ma
     let message = world.until_condition("Ready", "CrdsOutdated").await;
     assert!(message.contains("lack MqttCluster spec.rollout.holdFeatureLevel: run"), "{message}");
 
-    edit(world.api::<MqttCluster>(), "fleet", json!({"spec": {"version": "0.2.0"}})).await;
-    let waits = |it: &Value| it["status"].to_string().contains("the upgrade to 0.2.0 waits");
+    edit(world.api::<MqttCluster>(), "fleet", json!({"spec": {"version": "0.5.0"}})).await;
+    let waits = |it: &Value| it["status"].to_string().contains("the upgrade to 0.5.0 waits");
     until_object("the upgrade waits", world.api::<MqttCluster>(), "fleet", waits).await;
-    let is_upgraded = |set: &Value| set["spec"].to_string().contains("mqtt-broker:0.2.0");
+    let is_upgraded = |set: &Value| set["spec"].to_string().contains("mqtt-broker:0.5.0");
     assert!(!is_upgraded(&json!(world.api::<StatefulSet>().get("fleet").await.unwrap())));
     is_old.store(false, Ordering::Relaxed);
     until_object("it proceeds", world.api::<StatefulSet>(), "fleet", is_upgraded).await;

@@ -13,13 +13,11 @@ use serde_json::{Value, json};
 use super::api_server::{World, clients};
 use super::api_server_waits::{create, edit, until, until_next_second, until_object};
 use super::corporate_pki::encoded;
-use super::revocation::ORPHANS_LEVEL;
 
 const USERS: [&str; 2] = ["pump-1", "pump-2"];
 
 async fn ready(test: &str) -> Option<(World, Running)> {
     let world = World::new(clients().await?, test).await;
-    world.brokers.set_feature_level(ORPHANS_LEVEL);
     let running = world.start_with_defaults().await;
     Some((world, running))
 }

@@ -68,7 +68,7 @@ fn autoscaler() -> Value {
 async fn the_documented_autoscaler_may_set_every_count_in_its_range_and_restarts_no_broker() {
     let Some(accounts) = clients().await else { return };
     let world = World::new(accounts, "platform-scale").await;
-    let cluster = json!({"metadata": {"name": "fleet"}, "spec": {"version": "0.1.0"}});
+    let cluster = json!({"metadata": {"name": "fleet"}, "spec": {"version": "0.4.0"}});
     create(world.api::<MqttCluster>(), cluster).await;
     let running = world.start();
     world.until_ready().await;
@@ -102,7 +102,7 @@ async fn the_memory_limit_of_a_limit_range_counts_and_a_refused_spec_stalls_unti
     let limits = json!([{"type": "Container", "default": {"memory": "256Mi"}}]);
     let range = json!({"metadata": {"name": "small"}, "spec": {"limits": limits}});
     create(world.api::<LimitRange>(), range).await;
-    let spec = json!({"version": "0.1.0", "retained": {"bytesMax": "1Gi"}});
+    let spec = json!({"version": "0.4.0", "retained": {"bytesMax": "1Gi"}});
     create(world.api::<MqttCluster>(), json!({"metadata": {"name": "fleet"}, "spec": spec})).await;
     let running = world.start();
     let until = async |type_: &str, reason: Option<&str>| {

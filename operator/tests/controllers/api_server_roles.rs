@@ -96,12 +96,7 @@ async fn a_user_gets_a_certificate_with_the_role_that_rbac_grants() {
 
     let api = Requests::all(world.client.clone());
     let ask = async |cluster, group| answer(&api, &send(namespace, cluster, group).await).await;
-    has(
-        &whoami(&world, "viewer").await,
-        "only administrators get a certificate below feature level 4",
-    );
     has(&whoami(&world, "administrator").await, CERTIFIED);
-    world.brokers.set_feature_level(4);
     has(&whoami(&world, "viewer").await, CERTIFIED);
     has(&whoami(&world, "reader").await, "RBAC grants you no role");
     let refusal = whoami(&world, "outsider").await;

@@ -15,7 +15,6 @@ use super::integrations::spec;
 async fn on_a_real_api_server_a_schema_keeps_its_nulls_and_follows_its_config_map() {
     let Some(clients) = clients().await else { return };
     let world = World::new(clients, "schemas").await;
-    world.brokers.set_feature_level(6);
     let versions = vec![VersionTally { version: 1, passed: 1, last_seen: Some(1) }];
     let last_failures = vec![SchemaFailure::default()];
     let tally = SchemaTally { passed: 1, failed: 1, versions, last_failures };

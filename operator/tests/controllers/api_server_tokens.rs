@@ -16,7 +16,6 @@ async fn on_a_real_api_server_brokers_get_the_signing_keys_follow_a_rotation_and
  {
     let Some(clients) = clients().await else { return };
     let world = World::new(clients, "tokens").await;
-    world.brokers.set_feature_level(9);
     world.apply(json!({})).await;
     edit(world.api::<MqttCluster>(), "fleet", json!({"spec": {"serviceAccounts": {}}})).await;
     let rotated = Arc::new(Mutex::new(None));

@@ -23,7 +23,7 @@ impl World {
     }
 
     async fn create_cluster_of_one(&self, storage: Value) {
-        let spec = json!({"version": "0.1.0", "replicas": 1, "storage": storage,
+        let spec = json!({"version": "0.4.0", "replicas": 1, "storage": storage,
             "rollout": {"minimumStable": "0s"}});
         create(self.clusters(), json!({"metadata": {"name": "fleet"}, "spec": spec})).await;
     }
@@ -80,7 +80,7 @@ async fn on_a_real_api_server_a_volume_without_an_annotation_is_adopted_as_the_s
     let running = world.start();
     world.until_reason("NoBrokerServes").await;
     // The pod counts as outdated until the StatefulSet's status names its revision.
-    let settled = "no broker has to be replaced for 0.1.0; 0 of 1 are reachable";
+    let settled = "no broker has to be replaced for 0.4.0; 0 of 1 are reachable";
     let is_settled = |cluster: &Value| Conditions::message(cluster, "Upgrading") == settled;
     until_object(settled, world.clusters(), "fleet", is_settled).await;
 
@@ -152,7 +152,7 @@ async fn on_a_real_api_server_ready_names_a_refused_pod_a_wrong_class_and_a_dele
         assert!(message.contains(part), "{message}");
         assert_eq!(Conditions::reason(&cluster, "Stalled") == reason, reason != "PodNotCreated");
     };
-    let spec = json!({"version": "0.1.0", "replicas": 1, "storage": {"className": "fast-ssd"},
+    let spec = json!({"version": "0.4.0", "replicas": 1, "storage": {"className": "fast-ssd"},
         "podTemplate": {"spec": {"priorityClassName": "production"}}});
     create(world.clusters(), json!({"metadata": {"name": "fleet"}, "spec": spec})).await;
     let running = world.start();

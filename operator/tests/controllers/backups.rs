@@ -104,7 +104,7 @@ async fn jobs_run_as_an_account_only_for_an_endpoint_that_it_lists() {
         let world = World::new();
         match is_restore {
             true => world.apply_cluster(
-                json!({"version": "0.1.0", "foundedFrom": {"backup": {"name": "nightly"}}}),
+                json!({"version": "0.4.0", "foundedFrom": {"backup": {"name": "nightly"}}}),
             ),
             false => world.apply_quickstart(),
         }

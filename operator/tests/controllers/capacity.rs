@@ -7,7 +7,7 @@ use super::world::World;
 #[tokio::test]
 async fn a_spec_that_cannot_hold_its_queues_gets_a_warning_and_becomes_ready() {
     let world = World::new();
-    let spec = |retained| json!({"version": "0.1.0", "retained": {"bytesMax": retained}});
+    let spec = |retained| json!({"version": "0.4.0", "retained": {"bytesMax": retained}});
     world.apply_cluster(spec("5Gi"));
     let running = world.start();
     world.until("it is ready", |world| World::is_ready(&world.cluster())).await;

@@ -29,9 +29,9 @@ async fn everything_else_goes_on(world: &World) {
     world.delete(&world.user_path("pump-1"));
     world.until_deleted(&world.user_path("pump-1")).await;
     assert!(world.deleted_pods().is_empty(), "nothing is a reason to replace a broker");
-    world.set_spec("version", json!("0.2.0"));
+    world.set_spec("version", json!("0.5.0"));
     let versions = |cluster: &Value| cluster["status"]["version"].clone();
-    world.until("the upgrade is through", |world| versions(&world.cluster()) == "0.2.0").await;
+    world.until("the upgrade is through", |world| versions(&world.cluster()) == "0.5.0").await;
 }
 
 #[tokio::test]
@@ -139,7 +139,7 @@ async fn an_external_ca_stays_in_effect_after_its_secret_is_deleted() {
 }
 
 #[tokio::test]
-async fn certificates_of_an_earlier_user_of_the_name_are_rejected_once_all_brokers_support_it() {
+async fn certificates_of_an_earlier_user_of_the_name_are_rejected() {
     let world = World::quickstart();
     let since = |world: &World| {
         let record = world.brokers.policy().get(&RecordKey::client("pump-2")).cloned()?;
@@ -147,9 +147,6 @@ async fn certificates_of_an_earlier_user_of_the_name_are_rejected_once_all_broke
         Some((client.certificate, client.certificates_since))
     };
     let running = world.start_until_ready().await;
-    assert_eq!(since(&world), Some((true, None)), "an older broker would not keep it");
-    world.brokers.set_feature_level(3);
-    world.edit_rule("fleet/%u/after");
     // Ten minutes before the server's 2026-01-01T00:00:00Z.
     let expected = Some((true, NonZeroU32::new(1_767_225_000)));
     world.until("they are refused", |world| since(world) == expected).await;

@@ -91,7 +91,7 @@ async fn pass_thresholds(world: &World, running: &Running, end: Timestamp, place
 
 #[tokio::test]
 async fn brokers_and_users_get_new_certificates_at_two_thirds_without_a_restart_or_a_warning() {
-    let (world, running) = World::ready_at(5).await;
+    let (world, running) = World::ready().await;
     let start = Timestamp::now();
     let secrets = ["fleet-server", "fleet-peer-0", "fleet-peer-2", "fleet-admin", "pump-2-mqtt"];
     let all = |world: &World| secrets.map(|secret| dates(world, secret, "tls.crt"));
@@ -113,7 +113,7 @@ async fn brokers_and_users_get_new_certificates_at_two_thirds_without_a_restart_
 
 #[tokio::test]
 async fn stuck_renewals_of_brokers_and_of_a_user_are_reported_at_30_14_and_7_days() {
-    let (world, running) = World::ready_at(5).await;
+    let (world, running) = World::ready().await;
     let end = dates(&world, "fleet-server", "tls.crt").not_after;
     let key = world.damage("fleet-ca", "server.key");
     world.until_cluster_says("CertificatesValid", "CertificateProblem", "server.key").await;
@@ -144,7 +144,7 @@ async fn stuck_renewals_of_brokers_and_of_a_user_are_reported_at_30_14_and_7_day
 
 #[tokio::test]
 async fn external_certificates_of_every_kind_are_reported_at_30_14_and_7_days() {
-    let (world, running) = World::ready_at(5).await;
+    let (world, running) = World::ready().await;
     let (company, end) = (Company::new(), Timestamp::now() + days(90));
     // An intermediate is valid for five years.
     let wanted = AuthorityRequest { cluster_name: "works".into() };
@@ -155,7 +155,7 @@ async fn external_certificates_of_every_kind_are_reported_at_30_14_and_7_days() 
     world.give("factory", &entries(&[("ca.crt", ca)]));
     world.give("db", &entries(&[("username", b"mqtt"), ("password", b"hunter2"), ("ca.crt", ca)]));
     world.give("far", &company.server("bridge.example", 0));
-    world.apply_cluster(json!({"version": "0.1.0", "rollout": {"minimumStable": "0s"},
+    world.apply_cluster(json!({"version": "0.4.0", "rollout": {"minimumStable": "0s"},
         "tls": {"serverCertificates": [{"secretRef": {"name": "chain"}}]},
         "enrolment": {"caSecretRef": {"name": "devices"}},
         "authentication": [{"name": "factory",
@@ -182,7 +182,7 @@ async fn external_certificates_of_every_kind_are_reported_at_30_14_and_7_days() 
 #[tokio::test]
 async fn the_operators_enrolment_ca_is_renewed_and_a_failed_renewal_is_reported() {
     const CA: &str = "fleet-enrolment-ca";
-    let (world, running) = World::ready_at(5).await;
+    let (world, running) = World::ready().await;
     world.give("tokens", &entries(&[("tokens", b"0123456789abcdef name=*\n")]));
     world.set_spec("enrolment", json!({"tokensSecretRef": {"name": "tokens"}}));
     world.until("it is rolled out", World::is_all_ready).await;
@@ -206,7 +206,7 @@ async fn the_operators_enrolment_ca_is_renewed_and_a_failed_renewal_is_reported(
 
 #[tokio::test]
 async fn old_cas_are_removed_after_their_last_certificate_and_the_old_root_warns_until_expiry() {
-    let (world, running) = World::ready_at(5).await;
+    let (world, running) = World::ready().await;
     let end = dates(&world, "fleet-ca", "root.crt").not_after;
     world.set_spec("tls", json!({"authority": {"rotation": {"root": 1}}}));
     until_phase(&world, "Retiring", &[0, 1, 2]).await;
@@ -227,7 +227,7 @@ async fn old_cas_are_removed_after_their_last_certificate_and_the_old_root_warns
 
 #[tokio::test]
 async fn the_crl_is_signed_again_at_half_its_life() {
-    let (world, running) = World::ready_at(broker_revocation::REVOCATION_LEVEL).await;
+    let (world, running) = World::ready().await;
     world.set_spec("tls", json!({"revocation": {"crl": {"lifetime": "96h"}}}));
     let next_update = |world: &World| {
         let published = world.server.object("/api/v1/namespaces/iot/configmaps/fleet-crl")?;

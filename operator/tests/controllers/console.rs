@@ -9,7 +9,7 @@ const WALLS: &str = "/apis/networking.k8s.io/v1/namespaces/iot/networkpolicies/f
 
 fn expose(world: &World, console: Value) {
     let rollout = json!({"minimumStable": "0s"});
-    world.apply_cluster(json!({"version": "0.1.0", "rollout": rollout, "console": console}));
+    world.apply_cluster(json!({"version": "0.4.0", "rollout": rollout, "console": console}));
 }
 
 fn configuration(world: &World) -> broker_config::Console {
@@ -25,7 +25,7 @@ fn is_closed(world: &World) -> bool {
 
 #[tokio::test]
 async fn the_console_is_exposed_only_while_the_spec_asks_and_its_secret_is_copied() {
-    let (world, running) = World::ready_at(6).await;
+    let (world, running) = World::ready().await;
     assert!(is_closed(&world));
     let oidc = json!({"issuer": "https://login.example", "clientID": "dunlin",
         "clientSecretRef": {"name": "console"}, "roles": {"viewer": ["staff"]}});
@@ -56,17 +56,15 @@ async fn the_console_is_exposed_only_while_the_spec_asks_and_its_secret_is_copie
 }
 
 #[tokio::test]
-async fn old_brokers_get_no_console_and_tolerate_the_diagnosis_report() {
-    let (world, running) = World::ready_at(5).await;
-    expose(&world, json!({}));
+async fn the_brokers_get_the_diagnosis_report() {
+    let (world, running) = World::ready().await;
     let password = json!({"password": {"secretRef": {"name": "absent"}}});
     world.apply_user("lost", json!({"clusterRef": {"name": "fleet"}, "authentication": password}));
     world
-        .until("the brokers are told of both", |world| {
+        .until("the brokers are told", |world| {
             let last = format!("{:?}", world.brokers.diagnoses().last());
-            last.contains("need 6 for spec.console") && last.contains("mqttuser/lost")
+            last.contains("mqttuser/lost")
         })
         .await;
-    assert!(is_closed(&world) && world.deleted_pods().is_empty());
     running.stop().await;
 }

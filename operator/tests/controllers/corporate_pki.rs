@@ -11,7 +11,7 @@ use operator_pki::{
 };
 use serde_json::{Value, json};
 
-use super::world::{Running, World};
+use super::world::World;
 
 pub(crate) const CERT_MANAGER: &str = "/apis/cert-manager.io/v1/namespaces/iot";
 const LIFETIME: Duration = Duration::from_hours(90 * 24);
@@ -62,13 +62,6 @@ pub(crate) fn condition(type_: &str, status: &str, reason: &str, message: &str) 
 }
 
 impl World {
-    /// The quickstart, ready, with brokers of this feature level.
-    pub(crate) async fn ready_at(level: u32) -> (Self, Running) {
-        let world = Self::quickstart_at(level);
-        let running = world.start_until_ready().await;
-        (world, running)
-    }
-
     /// Writes a labelled Secret.
     pub(crate) fn give(&self, name: &str, data: &SecretData) {
         self.put_secret(

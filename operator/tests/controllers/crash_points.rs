@@ -46,8 +46,7 @@ impl Scenario {
     /// A cluster with an enrolment CA, which no operator has seen yet.
     pub(super) fn new(replicas: u16) -> Self {
         let world = World::new();
-        world.brokers.set_feature_level(5);
-        world.apply_cluster(json!({"version": "0.1.0", "replicas": replicas, "enrolment": {},
+        world.apply_cluster(json!({"version": "0.4.0", "replicas": replicas, "enrolment": {},
             "rollout": {"minimumStable": "0s"}}));
         // It follows virtual time from a full hour on, ahead of the kubelet's timestamps.
         let hour = (Timestamp::now().as_second() / 3600 + 2) * 3600;

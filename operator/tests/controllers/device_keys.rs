@@ -40,7 +40,7 @@ async fn until_certified(world: &World, request: &[u8]) {
 
 #[tokio::test]
 async fn a_device_keeps_its_key_and_a_bad_request_keeps_its_certificate() {
-    let (world, running) = World::ready_at(3).await;
+    let (world, running) = World::ready().await;
     apply_valve(&world, &json!({"csrSecretRef": {"name": "request"}}));
     world.until_user_says("valve", "CredentialsMissing", "the Secret request does not exist").await;
     let request = signing_request("whoever");
@@ -71,7 +71,7 @@ fn revoke(world: &World) {
 
 #[tokio::test]
 async fn the_key_of_a_revoked_certificate_is_not_signed_again() {
-    let (world, running) = World::ready_at(5).await;
+    let (world, running) = World::ready().await;
     let request = signing_request("valve");
     give_request(&world, &request);
     apply_valve(&world, &json!({"csrSecretRef": {"name": "request"}}));
@@ -96,7 +96,7 @@ fn offer(world: &World, company: &Company) {
 }
 
 async fn offering() -> (World, Running, Company) {
-    let ((world, running), company) = (World::ready_at(5).await, Company::new());
+    let ((world, running), company) = (World::ready().await, Company::new());
     offer(&world, &company);
     world.until("the issuer is offered", World::is_all_ready).await;
     (world, running, company)
@@ -121,7 +121,7 @@ fn answer(world: &World, status: Value) {
 
 #[tokio::test]
 async fn an_issuer_is_used_once_the_cluster_offers_it_and_brokers_pin_the_key() {
-    let ((world, running), company) = (World::ready_at(5).await, Company::new());
+    let ((world, running), company) = (World::ready().await, Company::new());
     apply_valve(&world, &json!({"issuerRef": {"name": "company"}}));
     world
         .until_user_says("valve", "IssuerNotOffered", "does not offer the Issuer \"company\"")

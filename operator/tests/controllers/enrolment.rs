@@ -45,8 +45,8 @@ async fn until_said(world: &World, words: &str) {
 
 #[tokio::test]
 async fn the_operator_makes_a_ca_opens_the_port_and_passes_on_good_tokens() {
-    let (world, running) = World::ready_at(5).await;
-    enrol(&world, "0.1.0", json!({"tokensSecretRef": {"name": "tokens"}, "groups": ["devices"]}));
+    let (world, running) = World::ready().await;
+    enrol(&world, "0.4.0", json!({"tokensSecretRef": {"name": "tokens"}, "groups": ["devices"]}));
     until_said(&world, "SecretMissing").await;
     put_secret(&world, "tokens", &[("tokens", "0123456789abcdef name=*\n")]);
     world.until("it is rolled out", |world| world.is_all_ready() && is_configured(world)).await;
@@ -83,8 +83,8 @@ async fn the_operator_makes_a_ca_opens_the_port_and_passes_on_good_tokens() {
 }
 
 #[tokio::test]
-async fn old_brokers_are_upgraded_first_and_an_external_ca_is_trusted_without_its_issuers() {
-    let (world, running) = World::ready_at(4).await;
+async fn an_external_ca_is_trusted_without_its_issuers() {
+    let (world, running) = World::ready().await;
     let [company, earlier] = [(); 2].map(|()| Company::new().0.secret_data());
     let pem = |entry: &str| std::str::from_utf8(&company[entry]).unwrap();
     let (chain, key) = ([pem("client.crt"), pem("root.crt")].concat(), pem("client.key"));
@@ -94,13 +94,7 @@ async fn old_brokers_are_upgraded_first_and_an_external_ca_is_trusted_without_it
         "mine",
         &[("tls.crt", &chain), ("tls.key", key), ("previous.crt", &previous)],
     );
-    enrol(&world, "0.2.0", json!({"caSecretRef": {"name": "mine"}}));
-    until_said(&world, "need 5 for spec.enrolment").await;
-    world.until("the upgrade goes on", |world| world.deleted_pods().len() == 3).await;
-    assert!(!is_configured(&world));
-
-    world.brokers.set_feature_level(5);
-    world.touch();
+    enrol(&world, "0.5.0", json!({"caSecretRef": {"name": "mine"}}));
     world.until("it is rolled out", |world| world.is_all_ready() && is_configured(world)).await;
     assert_eq!(copy(&world, "previous.crt"), Some([pem("client.crt"), &previous].concat()));
     assert_eq!(world.secret(CA), Value::Null);
@@ -109,7 +103,7 @@ async fn old_brokers_are_upgraded_first_and_an_external_ca_is_trusted_without_it
 
 #[tokio::test]
 async fn an_invalid_ca_or_crl_secret_replaces_no_copy() {
-    let (world, running) = World::ready_at(5).await;
+    let (world, running) = World::ready().await;
     let (company, other) = (Company::new(), Company::new().0.secret_data());
     let own = company.0.secret_data();
     let list =
@@ -133,7 +127,7 @@ async fn an_invalid_ca_or_crl_secret_replaces_no_copy() {
     give("mine", ("tls.key", &other["client.key"]));
     ["works", "factory"].into_iter().for_each(repair);
     let source = json!({"caSecretRef": {"name": "works"}, "crlSecretRef": {"name": "works"}});
-    world.apply_cluster(json!({"version": "0.1.0", "rollout": {"minimumStable": "0s"},
+    world.apply_cluster(json!({"version": "0.4.0", "rollout": {"minimumStable": "0s"},
         "enrolment": {"caSecretRef": {"name": "mine"}, "factoryCaSecretRef": {"name": "factory"}},
         "authentication": [{"name": "plant", "certificates": source}]}));
     world.until_cluster_says("Ready", "CertificateUnusable", "Secret mine: tls.key does not").await;
@@ -208,11 +202,11 @@ async fn until_phase(world: &World, phase: &str, loading: &[u16], says: &str) ->
 
 #[tokio::test]
 async fn a_new_ca_enrols_once_all_brokers_trust_it_and_the_old_one_outlasts_its_certificates() {
-    let ((world, running), began) = (World::ready_at(5).await, Timestamp::now());
-    enrol(&world, "0.1.0", json!({"lifetime": "8760h"}));
+    let ((world, running), began) = (World::ready().await, Timestamp::now());
+    enrol(&world, "0.4.0", json!({"lifetime": "8760h"}));
     world.until("it is rolled out", |world| world.is_all_ready() && is_configured(world)).await;
     let old = fingerprints(&world, "tls.crt");
-    enrol(&world, "0.1.0", json!({"lifetime": "24h"}));
+    enrol(&world, "0.4.0", json!({"lifetime": "24h"}));
     world.set_spec("tls", json!({"authority": {"rotation": {"enrolment": 1}}}));
     until_phase(&world, "Trusting", &[0, 1], "fleet-2 reports no enrolment CA").await;
     assert_eq!(

@@ -210,7 +210,7 @@ async fn until_reason(world: &World, reason: &str) {
 
 #[tokio::test]
 async fn a_providers_ca_is_named_by_its_own_secret_and_reported_once_across_a_restart() {
-    let world = World::quickstart_at(4);
+    let world = World::quickstart();
     let put_ca = |days_left| {
         let pem = authority(days_left).trust_anchor_pem(Purpose::Client).as_bytes().to_vec();
         world.give("factory.ca", &[("my_ca.crt".to_owned(), pem)].into());
@@ -218,7 +218,7 @@ async fn a_providers_ca_is_named_by_its_own_secret_and_reported_once_across_a_re
     put_ca(10);
     let source = json!({"name": "factory",
         "certificates": {"caSecretRef": {"name": "factory.ca", "key": "my_ca.crt"}}});
-    world.apply_cluster(json!({"version": "0.1.0", "rollout": {"minimumStable": "0s"},
+    world.apply_cluster(json!({"version": "0.4.0", "rollout": {"minimumStable": "0s"},
         "authentication": [source]}));
     let running = world.start();
     until_reason(&world, "CertificateExpiring").await;
@@ -304,7 +304,7 @@ async fn a_certificate_past_two_thirds_is_renewed_without_a_restart_or_a_warning
 
 #[tokio::test]
 async fn the_next_update_of_a_signed_crl_limits_the_expiry_budget() {
-    let world = World::quickstart_at(broker_revocation::REVOCATION_LEVEL);
+    let world = World::quickstart();
     // Longer than the CRL prefix that is read.
     let serials =
         (1000..1100).map(|number| json!({"serialNumber": format!("4F0A1C77D203{number}")}));
@@ -324,7 +324,7 @@ async fn the_next_update_of_a_signed_crl_limits_the_expiry_budget() {
 
 #[tokio::test]
 async fn the_next_update_of_a_crl_in_a_secret_limits_the_expiry_budget_if_it_locks_devices_out() {
-    let ((world, running), works) = (World::ready_at(5).await, authority(1000));
+    let ((world, running), works) = (World::ready().await, authority(1000));
     let today = Timestamp::now().as_second();
     let list = |age: i64| {
         let (lifetime, signed) = (Duration::from_hours(10 * 24), at(today - age * DAY));

@@ -80,7 +80,7 @@ impl Server {
 }
 
 fn start() -> (World, Running) {
-    let world = World::quickstart_at(6);
+    let world = World::quickstart();
     let running = world.start();
     (world, running)
 }
@@ -308,7 +308,6 @@ async fn a_real_registry_serves_a_plain_tar_layer_with_a_whiteout() {
 #[tokio::test]
 async fn in_a_new_cluster_an_extension_closes_its_topics_until_it_loads() {
     let (server, wasm, world) = (Server::start(|_, _| None).await, module("first"), World::new());
-    world.brokers.set_feature_level(6);
     world.apply_quickstart();
     let fields = server.offer("/m", &wasm);
     server.files.lock().clear();

@@ -209,7 +209,7 @@ fn compile(object: &Value, cluster: &ValidatedCluster, driver: &mut Driver) {
 #[test]
 fn every_value_within_the_schema_is_handled_and_any_other_is_named() {
     let cluster =
-        validated(&json!({"metadata": {"name": "a"}, "spec": {"version": "0.2.0"}})).unwrap();
+        validated(&json!({"metadata": {"name": "a"}, "spec": {"version": "0.5.0"}})).unwrap();
     let zero = Duration::ZERO;
     let mut driver = Driver::new(RetrySchedule {
         first: zero,
@@ -273,7 +273,7 @@ async fn apply_generated(world: &World, seed: (u32, u32)) {
         !spec.contains("Ref\"") && !spec.contains("secretName") && validated(it).is_some()
     };
     let mut cluster = world.cluster();
-    cluster["spec"] = json!({"version": "0.1.0", "rollout": {"minimumStable": "0s"}});
+    cluster["spec"] = json!({"version": "0.4.0", "rollout": {"minimumStable": "0s"}});
     let mut edited = GENERATORS[0].edit(cluster.clone(), seed, 60, keep);
     // Other values would not match the brokers' cluster.
     for field in ["clusterID", "founded", "authority"] {
@@ -309,7 +309,7 @@ async fn the_operator_reports_on_all_generated_objects_and_keeps_enforcing() {
         report(panic);
     }));
     for seed in 0..std::env::var("DUNLIN_OBJECT_SEEDS").map_or(1, |it| it.parse().unwrap()) {
-        let world = World::quickstart_at(8);
+        let world = World::quickstart();
         let running = world.start_until_ready().await;
         for round in 0..8 {
             apply_generated(&world, (seed, round)).await;

@@ -41,7 +41,7 @@ fn large_handover(source: &World) -> Vec<u8> {
 
 #[tokio::test]
 async fn an_operator_that_is_killed_while_it_records_a_large_handover_loses_no_user() {
-    let (source, running) = World::ready_at(4).await;
+    let (source, running) = World::ready().await;
     running.stop().await;
     let password = |world: &World, name: &str| data(world, name).remove("password");
     let archived = password(&source, "pump-1-mqtt");

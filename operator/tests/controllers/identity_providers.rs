@@ -27,8 +27,8 @@ fn is_configured(world: &World) -> bool {
 
 #[tokio::test]
 async fn a_provider_waits_for_its_secret_which_then_rotates_without_a_restart() {
-    let (world, running) = World::ready_at(4).await;
-    add_source(&world, "0.1.0");
+    let (world, running) = World::ready().await;
+    add_source(&world, "0.4.0");
     world.until_cluster_reason("Ready", "SecretMissing").await;
     assert!(world.cluster_message("Ready").contains(r#"the Secret "signing""#));
     assert!(!is_configured(&world) && world.deleted_pods().is_empty());
@@ -43,7 +43,7 @@ async fn a_provider_waits_for_its_secret_which_then_rotates_without_a_restart() 
     assert!(is_configured(&world) && has_copy(&world, "dHdv"));
     assert_eq!(world.deleted_pods().len(), 3);
 
-    world.apply_cluster(json!({"version": "0.1.0", "rollout": {"paused": true}}));
+    world.apply_cluster(json!({"version": "0.4.0", "rollout": {"paused": true}}));
     world.until_cluster_reason("Ready", "Paused").await;
     assert!(has_copy(&world, "dHdv"), "the old brokers still read it");
     world.apply_quickstart();
@@ -57,27 +57,8 @@ async fn a_provider_waits_for_its_secret_which_then_rotates_without_a_restart() 
 }
 
 #[tokio::test]
-async fn old_brokers_are_upgraded_before_they_get_providers_and_origins() {
-    let (world, running) = World::ready_at(3).await;
-    put_secret(&world, "b25l");
-    add_source(&world, "0.2.0");
-    world.until_cluster_reason("Ready", "BrokersTooOld").await;
-    world.until("the upgrade goes on", |world| world.deleted_pods().len() == 3).await;
-    assert!(!is_configured(&world));
-
-    world.brokers.set_feature_level(4);
-    world.touch();
-    world.until("the source is rolled out", World::is_all_ready).await;
-    assert!(is_configured(&world));
-    let origin = |world: &World| world.brokers.provenance(&RecordKey::client("pump-1"));
-    world.until("old records have origins", |world| origin(world).is_some()).await;
-    assert_eq!(origin(&world).unwrap().origin, "MqttUser iot/pump-1");
-    running.stop().await;
-}
-
-#[tokio::test]
 async fn a_name_of_dynamic_security_blocks_only_its_own_object_until_it_is_free() {
-    let (world, running) = World::ready_at(4).await;
+    let (world, running) = World::ready().await;
     world.brokers.set_foreign(&[RecordKey::client("valve")]);
     world.apply_user("valve", json!({"clusterRef": {"name": "fleet"}}));
     let is_told = |world: &World| World::reason(&world.user("valve"), "Ready") == "OwnedByAnother";

@@ -116,7 +116,7 @@ async fn count(
 }
 
 async fn create_clusters(client: &Client) -> Result<()> {
-    let spec = json!({"version": "0.1.0", "replicas": 1, "rollout": {"minimumStable": "0s"}});
+    let spec = json!({"version": "0.4.0", "replicas": 1, "rollout": {"minimumStable": "0s"}});
     let cluster = MqttCluster::new("fleet", from_value(spec)?);
     let status = Patch::Merge(json!({"status": {"clusterID": CLUSTER_ID}}));
     for namespace in namespaces() {

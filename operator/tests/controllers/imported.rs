@@ -35,7 +35,7 @@ async fn a_restarted_operator_keeps_a_restored_user_whose_secret_is_not_written_
 
 #[tokio::test]
 async fn a_provided_hash_is_enforced_and_stays_when_its_secret_is_corrupted() {
-    let world = World::quickstart_at(4);
+    let world = World::quickstart();
     let hash = PasswordHash::pbkdf2_sha512(b"old", &[1; 12], 101).unwrap();
     let give = |content: &str| {
         world.put_secret("hashes", json!({"old": STANDARD.encode(content)}));

@@ -74,8 +74,8 @@ pub(super) async fn push(world: &World, topic: &str) {
     world.until(topic, |world| world.is_enforced(topic) && world.is_all_ready()).await;
 }
 
-fn pipeline(level: u32) -> (World, Running) {
-    let world = World::quickstart_at(level);
+fn pipeline() -> (World, Running) {
+    let world = World::quickstart();
     put_secret(&world, "db", &[("username", "mqtt"), ("password", "hunter2")]);
     apply(&world, "sink/db", SINK);
     apply(&world, "rule/hot", RULE);
@@ -84,7 +84,7 @@ fn pipeline(level: u32) -> (World, Running) {
 }
 
 async fn ready() -> (World, Running) {
-    let (world, running) = pipeline(5);
+    let (world, running) = pipeline();
     world.until("the cluster is ready", |world| world.is_all_ready() && has_password(world)).await;
     until(&world, "rule/hot", "Ready", "Running").await;
     (world, running)
@@ -139,7 +139,7 @@ async fn an_operator_that_cannot_list_rules_keeps_them_and_still_serves_users() 
 async fn a_restored_rule_waits_a_day_for_its_object() {
     let (first, running) = ready().await;
     running.stop().await;
-    let world = World::quickstart_at(5);
+    let world = World::quickstart();
     let created = |time: jiff::Timestamp| {
         world.server.put(&world.cluster_path(), |cluster| {
             cluster["spec"]["foundedFrom"] = json!("Backup");
@@ -155,17 +155,6 @@ async fn a_restored_rule_waits_a_day_for_its_object() {
     created(jiff::Timestamp::now() - jiff::SignedDuration::from_hours(25));
     push(&world, "next/day").await;
     world.until("the rule is gone", |world| record(world, "rule/hot").is_null()).await;
-    running.stop().await;
-}
-
-#[tokio::test]
-async fn old_brokers_get_their_users_and_no_integration() {
-    let (world, running) = pipeline(4);
-    until(&world, "rule/hot", "Ready", "BrokersTooOld").await;
-    world.until("the users are ready", World::is_all_ready).await;
-    assert!(record(&world, "sink/db").is_null());
-    world.brokers.set_feature_level(5);
-    until(&world, "rule/hot", "Ready", "Running").await;
     running.stop().await;
 }
 
@@ -296,7 +285,7 @@ async fn queues_beyond_the_volume_or_the_memory_warn_and_still_run() {
 
 #[tokio::test]
 async fn a_rule_that_is_deleted_soon_after_a_restore_stays_deleted() {
-    let world = World::quickstart_at(5);
+    let world = World::quickstart();
     world.server.put(&world.cluster_path(), |cluster| {
         cluster["spec"]["foundedFrom"] = json!("Backup");
         cluster["metadata"]["creationTimestamp"] = json!(jiff::Timestamp::now().to_string());
@@ -331,7 +320,7 @@ async fn a_refused_status_is_not_written_again_at_once() {
 /// The Kubernetes half of the canary test, whose other half runs real brokers in local mode.
 #[tokio::test]
 async fn no_status_or_event_quotes_a_secret_of_an_invalid_object() {
-    let (world, running) = pipeline(8);
+    let (world, running) = pipeline();
     put_secret(&world, "wrong", &[("username", "mqtt"), ("password", "c4n4ry")]);
     let closed = format!("127.0.0.1:{}", test_kit::free_port());
     let text = include_str!("../../../e2e/tests/clients/plugin/canary/invalid.yaml");
@@ -360,7 +349,7 @@ async fn no_status_or_event_quotes_a_secret_of_an_invalid_object() {
 
 #[tokio::test]
 async fn a_last_error_is_removed_once_no_broker_reports_it() {
-    let (world, running) = pipeline(8);
+    let (world, running) = pipeline();
     let error = broker_admin_api::IntegrationError { message: "a payload".into(), at: 1 };
     world.brokers.report_integrations(|one| one.last_error = Some(error));
     let has_error = |world: &World| object(world, "rule/hot")["status"]["lastError"].is_string();
@@ -373,14 +362,10 @@ async fn a_last_error_is_removed_once_no_broker_reports_it() {
 }
 
 #[tokio::test]
-async fn a_secret_query_reaches_only_brokers_that_support_it() {
-    let (world, running) = pipeline(8);
+async fn a_secret_query_reaches_the_brokers() {
+    let (world, running) = pipeline();
     put_secret(&world, "hook", &[("query", "key=4711")]);
     apply(&world, "sink/hook", "http: {url: 'https://hook', querySecretRef: {name: hook}}");
-    until(&world, "sink/hook", "Ready", "BrokersTooOld").await;
-    assert_eq!(record(&world, "sink/hook"), Value::Null);
-    world.brokers.set_feature_level(9);
-    push(&world, "upgraded").await;
     let has_query = |world: &World| reads(world, "sink/hook", "/http/query/file", "key=4711");
     world.until("the brokers have the query", has_query).await;
     running.stop().await;

@@ -3,7 +3,7 @@ apiVersion: mqtt.dunlin.io/v1alpha1
 kind: MqttCluster
 metadata: {name: lists}
 spec:
-  version: 0.1.0
+  version: 0.4.0
   resources: {requests: {cpu: 0.5}}
   listeners:
     - {name: tls, port: 8883}

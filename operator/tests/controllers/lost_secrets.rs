@@ -38,7 +38,7 @@ fn put_data(world: &World, name: &str, data: &Value) {
 
 #[tokio::test]
 async fn a_confirmation_that_stays_in_the_manifest_does_not_cover_the_next_loss() {
-    let (world, running) = World::ready_at(5).await;
+    let (world, running) = World::ready().await;
     for _ in 0..2 {
         let before = roots(&world);
         world.delete(&format!("{SECRETS}/fleet-ca"));
@@ -54,7 +54,7 @@ async fn a_confirmation_that_stays_in_the_manifest_does_not_cover_the_next_loss(
 
 #[tokio::test]
 async fn no_ca_is_made_after_everything_was_pruned_while_no_operator_ran() {
-    let (world, running) = World::ready_at(5).await;
+    let (world, running) = World::ready().await;
     running.stop().await;
     let (copy, before) = (world.secret("fleet-ca"), roots(&world));
     let is_pruned =
@@ -71,7 +71,7 @@ async fn no_ca_is_made_after_everything_was_pruned_while_no_operator_ran() {
 
 #[tokio::test]
 async fn a_cluster_that_adopts_volumes_gets_only_their_ca() {
-    let (world, running) = World::ready_at(5).await;
+    let (world, running) = World::ready().await;
     let owners = |world: &World| world.secret("fleet-ca")["metadata"]["ownerReferences"].take();
     world.until("the volumes keep the CA", |world| !owners(world)[3].is_null()).await;
     running.stop().await;
@@ -89,7 +89,7 @@ async fn a_cluster_that_adopts_volumes_gets_only_their_ca() {
 
 #[tokio::test]
 async fn a_copy_from_before_a_rotation_and_one_without_the_old_cas_are_refused() {
-    let (world, running) = World::ready_at(5).await;
+    let (world, running) = World::ready().await;
     let outdated = world.secret("fleet-ca")["data"].take();
     world.set_spec("tls", json!({"authority": {"rotation": {"root": 1}}}));
     until_phase(&world, "Retiring", &[0, 1, 2]).await;
@@ -137,7 +137,7 @@ async fn four_external_intermediates_are_copied_again_without_confirmation() {
 #[tokio::test]
 async fn a_regenerated_password_causes_a_warning_and_can_be_restored() {
     const WARNING: &str = "Warning CredentialsReplaced";
-    let (world, running) = World::ready_at(5).await;
+    let (world, running) = World::ready().await;
     let before = world.secret("pump-1-mqtt")["data"].take();
     assert!(!world.has_event(WARNING), "a first password replaces none");
     world.delete(&format!("{SECRETS}/pump-1-mqtt"));
@@ -153,7 +153,7 @@ const CLAIM: &str = "/api/v1/namespaces/iot/persistentvolumeclaims/data-fleet-";
 
 /// A cluster that enrols devices. Its operator has noted that on the claims, and is stopped.
 async fn enrolling() -> World {
-    let (world, running) = World::ready_at(5).await;
+    let (world, running) = World::ready().await;
     world.set_spec("enrolment", json!({}));
     let is_marked = |world: &World, ordinal: u16| {
         let claim = world.server.object(&format!("{CLAIM}{ordinal}")).unwrap_or_default();
@@ -207,7 +207,7 @@ async fn the_brokers_copy_vouches_for_an_enrolment_ca_that_nothing_else_names() 
 
 #[tokio::test]
 async fn listing_the_current_root_in_retire_does_not_admit_an_outdated_copy() {
-    let (world, running) = World::ready_at(5).await;
+    let (world, running) = World::ready().await;
     let outdated = world.secret("fleet-ca")["data"].take();
     world.set_spec("tls", json!({"authority": {"rotation": {"root": 1}}}));
     until_phase(&world, "Retiring", &[0, 1, 2]).await;

@@ -174,11 +174,11 @@ async fn users_without_a_cluster_are_reported_and_can_be_deleted() {
 #[tokio::test]
 async fn a_new_version_replaces_one_broker_at_a_time_the_leader_last() {
     let (world, running) = World::ready().await;
-    world.set_spec("version", json!("0.2.0"));
+    world.set_spec("version", json!("0.5.0"));
     world
-        .until("every broker runs 0.2.0", |world| {
+        .until("every broker runs 0.5.0", |world| {
             let cluster = world.cluster();
-            cluster["status"]["version"] == "0.2.0" && World::is_ready(&cluster)
+            cluster["status"]["version"] == "0.5.0" && World::is_ready(&cluster)
         })
         .await;
     let replaced = world.deleted_pods();
@@ -200,7 +200,7 @@ async fn a_new_version_replaces_one_broker_at_a_time_the_leader_last() {
 async fn clients_are_moved_away_before_a_pod_is_replaced() {
     let (world, running) = World::ready().await;
     world.brokers.set_connections("fleet-2", 300);
-    world.set_spec("version", json!("0.2.0"));
+    world.set_spec("version", json!("0.5.0"));
     world
         .until("its clients are moved", |world| {
             world.has_event("Normal Drain: fleet-2 is draining its 300 clients, 200 per second")
@@ -211,17 +211,17 @@ async fn clients_are_moved_away_before_a_pod_is_replaced() {
         .await;
     assert!(world.deleted_pods().is_empty(), "its clients are there still");
     // After the rollback, the broker accepts clients again.
-    world.set_spec("version", json!("0.1.0"));
+    world.set_spec("version", json!("0.4.0"));
     let end = "end drain fleet-2".to_owned();
     world.until("the drain ends", |world| world.brokers.changes().contains(&end)).await;
-    world.set_spec("version", json!("0.2.0"));
+    world.set_spec("version", json!("0.5.0"));
     let drains = |world: &World| {
         world.brokers.changes().iter().filter(|change| *change == "drain fleet-2").count()
     };
     world.until("its clients are moved again", |world| drains(world) == 2).await;
     world.brokers.set_connections("fleet-2", 0);
     world
-        .until("every broker runs 0.2.0", |world| world.cluster()["status"]["version"] == "0.2.0")
+        .until("every broker runs 0.5.0", |world| world.cluster()["status"]["version"] == "0.5.0")
         .await;
     assert_eq!(world.deleted_pods()[0], "fleet-2");
     running.stop().await;
@@ -275,7 +275,7 @@ async fn a_cluster_that_awaits_a_backup_is_bootstrapped_by_an_external_restore()
 #[tokio::test]
 async fn an_unusable_spec_reports_the_reason() {
     let world = World::new();
-    world.apply_cluster(json!({"version": "0.1.0", "brokerConfig": {"data_dir": "/tmp"}}));
+    world.apply_cluster(json!({"version": "0.4.0", "brokerConfig": {"data_dir": "/tmp"}}));
     let running = world.start();
     world.until_cluster_reason("Ready", "InvalidConfiguration").await;
     assert!(world.deleted_pods().is_empty());

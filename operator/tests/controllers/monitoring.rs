@@ -166,7 +166,7 @@ async fn clusters_share_one_set_of_dashboards_which_outlives_its_owner() {
     let (world, running) = monitored().await;
     let elsewhere = |path: &str| path.replace("/iot/", "/plant/");
     world.server.put(&elsewhere(&world.cluster_path()), |cluster| {
-        cluster["spec"] = json!({"version": "0.1.0"});
+        cluster["spec"] = json!({"version": "0.4.0"});
     });
     let has = |path: &str| world.server.object(&elsewhere(path)).is_some();
     world.until("the second has alerts", |_| has(RULE)).await;

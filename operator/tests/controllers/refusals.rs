@@ -120,7 +120,7 @@ async fn a_refused_write_is_reported_and_blocks_only_the_steps_that_depend_on_it
     };
     let before = template(&world);
     world.server.refuse("PATCH /api/v1/namespaces/iot/configmaps/fleet-config");
-    world.set_spec("version", json!("0.2.0"));
+    world.set_spec("version", json!("0.5.0"));
     world.until_cluster_reason("Ready", "KubernetesError").await;
     let message = world.cluster_message("Ready");
     assert!(message.contains("could not apply ConfigMap iot/fleet-config"), "{message}");
@@ -132,7 +132,7 @@ async fn a_refused_write_is_reported_and_blocks_only_the_steps_that_depend_on_it
     world.touch();
     world
         .until("it goes on", |world| {
-            world.cluster()["status"]["version"] == "0.2.0" && World::is_ready(&world.cluster())
+            world.cluster()["status"]["version"] == "0.5.0" && World::is_ready(&world.cluster())
         })
         .await;
     running.stop().await;
@@ -157,7 +157,7 @@ async fn while_a_spec_is_unusable_the_last_accepted_one_stays_in_effect_even_aft
     let (world, running) = World::ready().await;
     running.stop().await;
     world.server.put(&world.cluster_path(), |cluster| {
-        cluster["spec"]["version"] = json!("0.2.0");
+        cluster["spec"]["version"] = json!("0.5.0");
         cluster["spec"]["brokerConfig"] = json!({"data_dir": "/tmp"});
     });
     let running = world.start();
@@ -175,7 +175,7 @@ async fn while_a_spec_is_unusable_the_last_accepted_one_stays_in_effect_even_aft
     world.set_spec("brokerConfig", json!({}));
     world
         .until("the mended spec is acted upon", |world| {
-            world.cluster()["status"]["version"] == "0.2.0" && World::is_ready(&world.cluster())
+            world.cluster()["status"]["version"] == "0.5.0" && World::is_ready(&world.cluster())
         })
         .await;
     running.stop().await;
@@ -185,7 +185,7 @@ async fn while_a_spec_is_unusable_the_last_accepted_one_stays_in_effect_even_aft
 async fn a_failing_step_is_retried_with_backoff() {
     let (world, running) = World::ready().await;
     world.server.refuse("DELETE /api/v1/namespaces/iot/pods/");
-    world.set_spec("version", json!("0.2.0"));
+    world.set_spec("version", json!("0.5.0"));
     // This is virtual time, which advances whenever the runtime is idle.
     let started = tokio::time::Instant::now();
     let passed = |_: &World| started.elapsed() > Duration::from_secs(50);
@@ -207,7 +207,7 @@ async fn a_missing_image_stops_the_rollout_with_an_event() {
     world.until_cluster_reason("Upgrading", "BrokerNotReady").await;
     world.until("an Event says so", |world| world.has_event("Warning BrokerNotReady")).await;
     assert_eq!(world.deleted_pods().len(), 1, "the others stay as they are");
-    version("0.1.0");
+    version("0.4.0");
     world.until("the version before heals it", World::is_all_ready).await;
     running.stop().await;
 }

@@ -37,7 +37,7 @@ async fn rotate(world: &World) -> [Timestamp; 2] {
 
 #[tokio::test]
 async fn old_cas_stay_for_the_longest_lifetime_of_a_user_whose_certificates_are_unknown() {
-    let ((world, running), began) = (World::ready_at(5).await, Timestamp::now());
+    let ((world, running), began) = (World::ready().await, Timestamp::now());
     apply_valve(&world, &json!({"lifetime": "8760h", "csrSecretRef": {"name": "absent"}}));
     let lacks =
         |world: &World| World::reason(&world.user("valve"), "Ready") == "CredentialsMissing";
@@ -50,7 +50,7 @@ async fn old_cas_stay_for_the_longest_lifetime_of_a_user_whose_certificates_are_
 
 #[tokio::test]
 async fn old_cas_outlast_a_certificate_from_before_its_lifetime_was_lowered() {
-    let (world, running) = World::ready_at(5).await;
+    let (world, running) = World::ready().await;
     apply_valve(&world, &json!({"lifetime": "8760h"}));
     world.until("it has a certificate", |world| end_of_valve(world).is_some()).await;
     let end = end_of_valve(&world).expect("an end");

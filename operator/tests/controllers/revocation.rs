@@ -1,6 +1,6 @@
 //! Revoked certificates: of the spec, of deleted users, their replacements, and the published CRL.
 
-use broker_revocation::{REVOCATION_LEVEL, Reason, Revocation, Serial};
+use broker_revocation::{Reason, Revocation, Serial};
 use rustls_pki_types::pem::PemObject as _;
 use rustls_pki_types::{CertificateDer, CertificateRevocationListDer};
 use serde_json::{Value, json};
@@ -10,11 +10,9 @@ use super::rotation::{load, until_phase};
 use super::world::{Running, World};
 
 const SERIAL: &str = "4F:0A:1C:77:D2:03:9E:B5";
-/// The feature level that `orphan_retention_seconds` needs.
-pub(super) const ORPHANS_LEVEL: u32 = 9;
 
-async fn ready(level: u32, revocation: Value) -> (World, Running) {
-    let world = World::quickstart_at(level);
+async fn ready(revocation: Value) -> (World, Running) {
+    let world = World::quickstart();
     declare(&world, revocation);
     let running = world.start_until_ready().await;
     (world, running)
@@ -22,7 +20,7 @@ async fn ready(level: u32, revocation: Value) -> (World, Running) {
 
 /// A cluster that revokes a deleted user's certificates at once.
 async fn ready_without_orphans() -> (World, Running) {
-    let world = World::quickstart_at(ORPHANS_LEVEL);
+    let world = World::quickstart();
     world.set_spec("brokerConfig", json!({"limits": {"orphan_retention_seconds": 0}}));
     let running = world.start_until_ready().await;
     (world, running)
@@ -53,7 +51,7 @@ fn lists(pem: &str, serial: &Serial) -> bool {
 
 #[tokio::test]
 async fn a_revoked_serial_in_the_spec_replaces_the_users_key_and_is_lifted_when_removed() {
-    let (world, running) = ready(REVOCATION_LEVEL, json!({})).await;
+    let (world, running) = ready(json!({})).await;
     let (old, key) = (
         certificate(&world),
         secret_value(&world.secret("pump-2-mqtt"), "tls.key").expect("tls.key"),
@@ -72,7 +70,7 @@ async fn a_revoked_serial_in_the_spec_replaces_the_users_key_and_is_lifted_when_
 #[tokio::test]
 async fn a_restarted_operator_lifts_no_revocation_and_replaces_keys_revoked_meanwhile() {
     let spec = json!({"certificates": [{"serialNumber": SERIAL}], "crl": {}});
-    let (world, running) = ready(REVOCATION_LEVEL, spec).await;
+    let (world, running) = ready(spec).await;
     let declared: Serial = SERIAL.parse().unwrap();
     world.until("the CRL has it", |world| lists(&crl(world), &declared)).await;
     running.stop().await;
@@ -115,7 +113,7 @@ async fn without_orphans_a_deleted_user_stays_until_all_its_certificates_are_lis
 
 #[tokio::test]
 async fn a_suspended_user_is_on_the_crl_until_it_is_resumed_and_keeps_its_certificate() {
-    let (world, running) = ready(REVOCATION_LEVEL, json!({"crl": {}})).await;
+    let (world, running) = ready(json!({"crl": {}})).await;
     let held = certificate(&world);
     for is_suspended in [false, true, false] {
         world.server.put(&world.user_path("pump-2"), |user| {
@@ -138,7 +136,7 @@ async fn a_suspended_user_is_on_the_crl_until_it_is_resumed_and_keeps_its_certif
 
 #[tokio::test]
 async fn a_retiring_intermediate_has_its_own_crl() {
-    let (world, running) = ready(REVOCATION_LEVEL, json!({"crl": {}})).await;
+    let (world, running) = ready(json!({"crl": {}})).await;
     let old = certificate(&world);
     assert!(world.brokers.revoke_by_hand(std::slice::from_ref(&old)));
     load(&world, &[0, 1, 2]);
@@ -158,7 +156,6 @@ async fn a_retiring_intermediate_has_its_own_crl() {
 #[tokio::test]
 async fn a_crl_above_the_size_of_a_config_map_comes_in_parts() {
     let world = World::new();
-    world.brokers.set_feature_level(REVOCATION_LEVEL);
     let serial =
         |n: u32| Serial::from_bytes(&[&[0x41; 60][..], &n.to_be_bytes()].concat()).unwrap();
     let all: Vec<_> =
@@ -178,7 +175,6 @@ async fn a_crl_above_the_size_of_a_config_map_comes_in_parts() {
 #[tokio::test]
 async fn the_entry_of_a_certificate_that_has_long_expired_is_removed() {
     let world = World::new();
-    world.brokers.set_feature_level(REVOCATION_LEVEL);
     let undated = Revocation::of_serial(SERIAL.parse().unwrap(), Reason::Unspecified);
     let serial = "1122334455667788".parse().unwrap();
     let expired = Revocation { serial, expires_at: Some(1), ..undated.clone() };
@@ -192,18 +188,12 @@ async fn the_entry_of_a_certificate_that_has_long_expired_is_removed() {
 }
 
 #[tokio::test]
-async fn old_brokers_and_a_short_serial_number_are_not_reported_as_enforced() {
-    let (world, running) = ready(REVOCATION_LEVEL - 1, json!({})).await;
+async fn a_short_serial_number_is_not_reported_as_enforced() {
+    let (world, running) = ready(json!({})).await;
     let says = |part: &'static str| {
         move |world: &World| world.cluster_message("PolicyInSync").contains(part)
     };
-    declare(&world, json!({"certificates": [{"serialNumber": SERIAL}]}));
-    world
-        .until("the cluster says so", says("is not enforced: the brokers need feature level 5"))
-        .await;
-    assert!(world.brokers.revoked().is_empty());
 
-    world.brokers.set_feature_level(REVOCATION_LEVEL);
     let short = json!({"serialNumber": "0000000000000001"});
     declare(&world, json!({"certificates": [{"serialNumber": SERIAL}, short]}));
     world.until("the entry is named", says("certificates[1].serialNumber")).await;

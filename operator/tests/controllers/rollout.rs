@@ -64,7 +64,7 @@ async fn a_revert_leaves_the_spec_survives_a_restart_and_can_be_tried_again() {
     assert_eq!(world.deleted_pods(), ["fleet-2"; 2]);
     world.apply_cluster(spec(MISSING_VERSION, json!({"progressDeadline": "1s", "attempt": 1})));
     until_back(&world, 4).await;
-    world.apply_cluster(spec("0.2.0", json!({})));
+    world.apply_cluster(spec("0.5.0", json!({})));
     world.until("a good version is rolled out", World::is_all_ready).await;
     assert_eq!(World::reason(&world.cluster(), "Reverted"), "NotReverted");
     running.stop().await;
@@ -75,7 +75,7 @@ async fn a_paused_plan_can_be_read_and_is_not_written_again_for_each_client() {
     let (world, running) = World::ready().await;
     assert!(!world.cluster_events().concat().contains("to replace"), "it is new");
     world.brokers.set_connections("fleet-2", 2_000);
-    world.apply_cluster(spec("0.2.0", json!({"paused": true})));
+    world.apply_cluster(spec("0.5.0", json!({"paused": true})));
     world.until_cluster_reason("Upgrading", "Paused").await;
     let plan = world.cluster()["status"]["plan"].to_string();
     assert!(plan.contains("clients: 2000; about 20s") && plan.contains("40s in total"), "{plan}");
@@ -86,10 +86,10 @@ async fn a_paused_plan_can_be_read_and_is_not_written_again_for_each_client() {
 #[tokio::test]
 async fn a_refused_version_skip_leaves_the_running_cluster_in_effect() {
     let (world, running) = World::ready().await;
-    world.apply_cluster(spec("0.3.0", json!({})));
+    world.apply_cluster(spec("0.6.0", json!({})));
     world.until_cluster_reason("Ready", "VersionSkipRefused").await;
     assert_eq!(writes_of_passes(&world, &running).await, [""; 0]);
-    assert_eq!(image(&world, "iot"), "0.1.0");
+    assert_eq!(image(&world, "iot"), "0.4.0");
     world.edit_rule("still/%u");
     world.until("rights are kept up to date", |world| world.is_enforced("still/")).await;
     running.stop().await;
@@ -98,16 +98,16 @@ async fn a_refused_version_skip_leaves_the_running_cluster_in_effect() {
 #[tokio::test]
 async fn a_downgrade_below_the_feature_level_is_refused_also_after_a_restart() {
     let (world, running) = World::ready().await;
-    world.apply_cluster(spec("0.2.0", json!({})));
+    world.apply_cluster(spec("0.5.0", json!({})));
     world.until("it is rolled out", World::is_all_ready).await;
-    world.brokers.set_feature_level(2);
+    world.brokers.set_feature_level(11);
     writes_of_passes(&world, &running).await;
     running.stop().await;
 
-    world.apply_cluster(spec("0.1.0", json!({})));
+    world.apply_cluster(spec("0.4.0", json!({})));
     let running = world.start();
     world.until_cluster_reason("Ready", "DowngradeRefused").await;
-    assert_eq!((&*image(&world, "iot"), world.deleted_pods().len()), ("0.2.0", 3));
+    assert_eq!((&*image(&world, "iot"), world.deleted_pods().len()), ("0.5.0", 3));
     running.stop().await;
 }
 
@@ -142,7 +142,7 @@ async fn a_bad_image_reaches_two_of_three_namespaces_although_the_operator_resta
         world.server.put(&path(namespace), |it| super::world::fill(it, "MqttCluster", spec));
     };
     let all = ["iot", "lab", "plant"];
-    all.iter().for_each(|namespace| apply(namespace, "0.1.0"));
+    all.iter().for_each(|namespace| apply(namespace, "0.4.0"));
     let running = start();
     world.until("all are ready", |_| all.iter().all(|it| World::is_ready(&cluster(it)))).await;
     world.brokers.set_connections("fleet-2", 1);
@@ -165,11 +165,11 @@ async fn a_bad_image_reaches_two_of_three_namespaces_although_the_operator_resta
     says("lab", "the operator rolled back").await;
     apply("plant", MISSING_VERSION);
     says("plant", "failed in lab/fleet").await;
-    world.until("new pods get the old image", |world| image(world, "plant") == "0.1.0").await;
+    world.until("new pods get the old image", |world| image(world, "plant") == "0.4.0").await;
     assert!(!world.writes().concat().contains("DELETE /api/v1/namespaces/plant/pods"));
-    apply("plant", "0.2.0");
+    apply("plant", "0.5.0");
     world
-        .until("a good version passes", |_| cluster("plant")["status"]["version"] == "0.2.0")
+        .until("a good version passes", |_| cluster("plant")["status"]["version"] == "0.5.0")
         .await;
     futures::future::join_all(running.map(Running::stop)).await;
 }
@@ -186,12 +186,12 @@ async fn ready_waits_until_a_version_is_stable_so_that_a_revert_goes_back_one_ve
         world.touch();
         World::is_ready(&world.cluster())
     };
-    apply("0.1.0");
+    apply("0.4.0");
     let running = world.start();
     world.until("a first start waits for nothing", |world| World::is_ready(&world.cluster())).await;
     // The pod is replaced as in a node drain, so the clock need not move.
-    apply("0.1.1");
-    world.until("new pods get the version", |world| image(world, "iot") == "0.1.1").await;
+    apply("0.4.1");
+    world.until("new pods get the version", |world| image(world, "iot") == "0.4.1").await;
     world.delete("/api/v1/namespaces/iot/pods/fleet-0");
     let is_tried = |world: &World| world.cluster_message("Ready").contains("yet to prove stable");
     world
@@ -203,7 +203,7 @@ async fn ready_waits_until_a_version_is_stable_so_that_a_revert_goes_back_one_ve
     world.until("it has proved stable", is_ready).await;
     apply(MISSING_VERSION);
     world.until_cluster_reason("Ready", "Reverted").await;
-    assert!(world.cluster_message("Ready").contains("rolled back to 0.1.1"));
+    assert!(world.cluster_message("Ready").contains("rolled back to 0.4.1"));
     running.stop().await;
 }
 
@@ -213,7 +213,7 @@ async fn a_start_an_upgrade_and_a_scale_out_cause_no_warning_but_a_lost_broker_d
     world.apply_quickstart();
     let running = world.start_until_ready().await;
     world.brokers.set_connections("fleet-1", 1);
-    world.apply_cluster(spec("0.2.0", json!({})));
+    world.apply_cluster(spec("0.5.0", json!({})));
     world.until_cluster_reason("Upgrading", "Draining").await;
     world.brokers.set_connections("fleet-1", 0);
     world.until("it is rolled out", World::is_all_ready).await;
@@ -244,9 +244,9 @@ async fn a_hold_reaches_the_brokers_without_a_number_and_the_status_has_the_leve
         let found = world.server.object("/api/v1/namespaces/iot/configmaps/fleet-config");
         found.unwrap_or_default().to_string().contains("feature_level_max")
     };
-    assert_eq!(world.cluster()["status"]["featureLevel"], 1);
+    assert_eq!(world.cluster()["status"]["featureLevel"], 10);
     for (is_held, restarts) in [(true, 3), (false, 6)] {
-        world.apply_cluster(spec("0.1.0", json!({"holdFeatureLevel": is_held})));
+        world.apply_cluster(spec("0.4.0", json!({"holdFeatureLevel": is_held})));
         world.until("every broker has it", World::is_all_ready).await;
         assert_eq!((is_capped(&world), world.deleted_pods().len()), (is_held, restarts));
     }
@@ -266,10 +266,40 @@ async fn the_default_image_is_next_to_the_operators_unless_brokers_already_run_f
         let running =
             super::world::Running::start(world.server.client(), None, &world.brokers, settings);
         world.until("everything is ready", World::is_all_ready).await;
-        world.set_spec("version", json!("0.2.0"));
-        world.until("it is upgraded", |it| it.cluster()["status"]["version"] == "0.2.0").await;
+        world.set_spec("version", json!("0.5.0"));
+        world.until("it is upgraded", |it| it.cluster()["status"]["version"] == "0.5.0").await;
         let pod = world.server.object("/api/v1/namespaces/iot/pods/fleet-0").unwrap();
-        assert_eq!(pod["spec"]["containers"][0]["image"], format!("{expected}/mqtt-broker:0.2.0"));
+        assert_eq!(pod["spec"]["containers"][0]["image"], format!("{expected}/mqtt-broker:0.5.0"));
         running.stop().await;
     }
+}
+
+#[tokio::test]
+async fn an_older_cluster_is_left_running_until_its_hold_is_released() {
+    let world = World::quickstart();
+    world.brokers.set_feature_level(9);
+    let running = world.start_until_ready().await;
+    running.stop().await;
+    let policy = world.brokers.policy().revision();
+
+    world.apply_cluster(spec("0.5.0", json!({"holdFeatureLevel": true})));
+    world.edit_rule("fleet/%u/after");
+    let running = world.start();
+    world.until_cluster_says("Ready", "BrokersTooOld", "remove rollout.holdFeatureLevel").await;
+    assert_eq!((&*image(&world, "iot"), world.deleted_pods().len()), ("0.4.0", 0));
+    assert_eq!(world.brokers.policy().revision(), policy);
+
+    world.apply_cluster(spec("0.5.0", json!({})));
+    world.until("it is upgraded", |it| it.is_all_ready() && image(it, "iot") == "0.5.0").await;
+    assert_ne!(world.brokers.policy().revision(), policy);
+    running.stop().await;
+}
+
+#[tokio::test]
+async fn a_version_before_the_previous_release_is_refused() {
+    let (world, running) = World::ready().await;
+    world.apply_cluster(spec("0.3.0", json!({})));
+    world.until_cluster_says("Ready", "InvalidValue", "manages brokers from 0.4.0").await;
+    assert_eq!(image(&world, "iot"), "0.4.0");
+    running.stop().await;
 }

@@ -15,15 +15,15 @@ fn apply_versions(world: &World, versions: &str) {
     apply(world, KEY, &format!("topics: [a/+], versions: [{versions}]"));
 }
 
-fn start(level: u32) -> (World, Running) {
-    let world = World::quickstart_at(level);
+fn start() -> (World, Running) {
+    let world = World::quickstart();
     apply_versions(&world, FIRST);
     let running = world.start();
     (world, running)
 }
 
 async fn ready() -> (World, Running) {
-    let (world, running) = start(6);
+    let (world, running) = start();
     until(&world, KEY, "Ready", "Running").await;
     (world, running)
 }
@@ -137,17 +137,9 @@ async fn schemas_that_wait_for_each_other_do_not_quote_each_other() {
 }
 
 #[tokio::test]
-async fn brokers_without_schema_validation_get_no_schema() {
-    let (world, running) = start(5);
-    let message = until(&world, KEY, "Ready", "BrokersTooOld").await;
-    assert!(message.contains("feature level 6") && record(&world, KEY).is_null(), "{message}");
-    running.stop().await;
-}
-
-#[tokio::test]
 async fn an_invalid_schema_closes_its_topics_in_a_new_cluster_and_later_only_if_required() {
     const INVALID: &str = "versions: [{version: 1, jsonSchema: {type: numbr}}]";
-    let world = World::quickstart_at(6);
+    let world = World::quickstart();
     let [flagging, later, required] = ["schema/flagging", "schema/later", "schema/required"];
     apply(&world, KEY, &format!("topics: [a], {INVALID}"));
     apply(&world, flagging, &format!("topics: [b], onFailure: {{action: Flag}}, {INVALID}"));

@@ -47,7 +47,7 @@ fn set_conditions(world: &World, path: &str, conditions: &[Value]) {
 
 #[tokio::test]
 async fn a_chain_waits_for_a_good_secret_and_a_bad_renewal_never_reaches_the_brokers() {
-    let (world, running) = World::ready_at(5).await;
+    let (world, running) = World::ready().await;
     let company = Company::new();
     name_secret(&world);
     world
@@ -88,33 +88,8 @@ async fn a_chain_waits_for_a_good_secret_and_a_bad_renewal_never_reaches_the_bro
 }
 
 #[tokio::test]
-async fn old_brokers_get_no_key_that_they_would_refuse() {
-    let (world, running) = World::ready_at(4).await;
-    let company = Company::new();
-    world.give("old", &company.server("old.example", 0));
-    name_secret(&world);
-    let source = json!({"caSecretRef": {"name": "old"}, "issuerRef": {"name": "company"}});
-    world.set_spec("authentication", json!([{"name": "company", "certificates": source}]));
-    let says = "need 5 for spec.tls.serverCertificates and certificates.issuerRef";
-    world.until_cluster_says("Ready", "BrokersTooOld", says).await;
-    assert!(world.deleted_pods().is_empty(), "{}", world.broker_toml());
-    running.stop().await;
-}
-
-#[tokio::test]
-async fn old_brokers_get_no_chain_for_clients_without_sni() {
-    let (world, running) = World::ready_at(9).await;
-    world.give("old", &Company::new().server("old.example", 0));
-    let entry = json!({"secretRef": {"name": "old"}, "serverNames": [""]});
-    world.set_spec("tls", json!({"serverCertificates": [entry]}));
-    world.until_cluster_says("Ready", "BrokersTooOld", "need 10 for an empty name").await;
-    assert!(world.deleted_pods().is_empty(), "{}", world.broker_toml());
-    running.stop().await;
-}
-
-#[tokio::test]
 async fn a_chain_is_ordered_from_cert_manager_and_the_order_is_deleted_with_its_entry() {
-    let (world, running) = World::ready_at(5).await;
+    let (world, running) = World::ready().await;
     let mut entry = json!({"issuerRef": {"name": "company"}, "serverNames": ["MQTT.example"]});
     world.set_spec("tls", json!({"serverCertificates": [entry]}));
     world
@@ -208,7 +183,7 @@ async fn a_new_cluster_gets_its_ca_from_cert_manager_but_not_by_acme() {
 
 #[tokio::test]
 async fn cert_manager_is_never_asked_to_overwrite_a_foreign_secret() {
-    let (world, running) = World::ready_at(5).await;
+    let (world, running) = World::ready().await;
     put_issuer(&world, "ca", "True");
     world.server.put("/api/v1/namespaces/iot/secrets/fleet-issued-ca", |secret| {
         secret["data"] = json!({"mine": "bWluZQ=="});

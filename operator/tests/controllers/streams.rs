@@ -31,8 +31,8 @@ fn reading(stream: &str) -> String {
     format!("{RULE}, stream: {{name: {stream}}}")
 }
 
-async fn started(level: u32) -> (World, Running) {
-    let world = World::quickstart_at(level);
+async fn started() -> (World, Running) {
+    let world = World::quickstart();
     apply(&world, PLANT, STREAM);
     apply(&world, FILL, RULE);
     let running = world.start();
@@ -42,7 +42,7 @@ async fn started(level: u32) -> (World, Running) {
 
 #[tokio::test]
 async fn a_stream_outlives_a_broken_edit_and_a_restart_and_orphans_get_events() {
-    let (world, running) = started(8).await;
+    let (world, running) = started().await;
     let expected = json!({"name": "plant", "topics": ["line/#"], "when_full": "refuse",
         "retention": {"age_seconds": 604_800, "bytes": 1 << 30},
         "groups": [{"name": "billing", "start": "2026-02-01T00:00:00Z",
@@ -69,7 +69,7 @@ async fn a_stream_outlives_a_broken_edit_and_a_restart_and_orphans_get_events() 
 
 #[tokio::test]
 async fn an_operator_that_cannot_list_streams_keeps_them_and_still_serves_rules() {
-    let (world, running) = started(8).await;
+    let (world, running) = started().await;
     running.stop().await;
     world.server.refuse("GET /apis/mqtt.dunlin.io/v1alpha1/mqttstreams");
     world.delete(&path(FILL));
@@ -82,7 +82,7 @@ async fn an_operator_that_cannot_list_streams_keeps_them_and_still_serves_rules(
 
 #[tokio::test]
 async fn a_rule_needs_a_stream_that_keeps_its_topics() {
-    let (world, running) = started(8).await;
+    let (world, running) = started().await;
     apply(&world, FILL, &reading("other"));
     let message = until(&world, FILL, "Ready", "StreamMissing").await;
     assert!(message.contains("has no MqttStream \"other\""), "{message}");
@@ -96,39 +96,15 @@ async fn a_rule_needs_a_stream_that_keeps_its_topics() {
 }
 
 #[tokio::test]
-async fn old_brokers_get_no_stream_and_keep_the_rule_that_they_can_run() {
-    let (world, running) = started(7).await;
-    until(&world, PLANT, "Ready", "BrokersTooOld").await;
-    let before = record(&world, FILL);
-    apply(&world, FILL, &reading("plant"));
-    until(&world, FILL, "Ready", "BrokersTooOld").await;
-    running.stop().await;
-    let running = world.start();
-    push(&world, "after/restart").await;
-    assert!(record(&world, PLANT).is_null());
-    assert_eq!(record(&world, FILL), before);
-    world.brokers.set_feature_level(8);
-    push(&world, "upgraded").await;
-    until(&world, FILL, "Ready", "Running").await;
-    assert_eq!(record(&world, FILL)["stream"]["name"], "plant");
-    running.stop().await;
-}
-
-#[tokio::test]
-async fn old_brokers_get_no_refusing_queue_and_no_ordered_group() {
-    let (world, running) = started(8).await;
+async fn a_refusing_queue_and_an_ordered_group_reach_the_brokers() {
+    let (world, running) = started().await;
     let edits = [
         (FILL, format!("{RULE}, whenFull: Refuse")),
         (PLANT, STREAM.replace("ackTimeout", "ordered: true, ackTimeout")),
     ];
     for (key, spec) in edits {
-        let before = record(&world, key);
         apply(&world, key, &spec);
-        until(&world, key, "Ready", "BrokersTooOld").await;
-        push(&world, key).await;
-        assert_eq!(record(&world, key), before);
     }
-    world.brokers.set_feature_level(9);
     push(&world, "upgraded").await;
     until(&world, FILL, "Ready", "Running").await;
     assert_eq!(record(&world, FILL)["queue"]["when_full"], "refuse");
@@ -138,7 +114,7 @@ async fn old_brokers_get_no_refusing_queue_and_no_ordered_group() {
 
 #[tokio::test]
 async fn a_stream_reports_its_contents_and_warns_of_refusals_the_volume_and_backups() {
-    let (world, running) = started(8).await;
+    let (world, running) = started().await;
     until(&world, PLANT, "QueuesFit", "Fit").await;
     world.brokers.report_integrations(|one| one.stream = Some(report(true)));
     apply(&world, PLANT, &STREAM.replace("1Gi", "4Gi"));
@@ -159,7 +135,7 @@ async fn a_stream_reports_its_contents_and_warns_of_refusals_the_volume_and_back
 
 #[tokio::test]
 async fn full_disks_and_repairs_cause_events_and_a_lower_retention_still_applies() {
-    let (world, running) = started(8).await;
+    let (world, running) = started().await;
     running.stop().await;
     let health = json!({"disk_pressure": true, "repairs": [{"part": "log", "state": "repaired"}]});
     world.brokers.report_health(serde_json::from_value(health).unwrap());

@@ -1,7 +1,6 @@
 //! Users and ACLs in other namespaces than their cluster, and statuses across a restart.
 
 use broker_policy::RecordKey;
-use broker_revocation::REVOCATION_LEVEL;
 use serde_json::{Value, json};
 
 use super::world::{World, fill};
@@ -34,7 +33,7 @@ impl World {
 
 #[tokio::test]
 async fn a_team_has_access_only_while_it_is_admitted_even_if_the_rest_of_that_edit_is_invalid() {
-    let world = World::quickstart_at(REVOCATION_LEVEL);
+    let world = World::quickstart();
     let running = world.start_until_ready().await;
     world.apply_in_team("MqttUser", json!({}));
     let rule = json!({"effect": "Allow", "actions": ["Publish"], "topics": ["paint/booth/#"]});
@@ -68,7 +67,7 @@ async fn a_team_has_access_only_while_it_is_admitted_even_if_the_rest_of_that_ed
 
 #[tokio::test]
 async fn a_team_cannot_keep_a_ca_trusted_for_years_or_revoke_anothers_certificate() {
-    let world = World::quickstart_at(REVOCATION_LEVEL);
+    let world = World::quickstart();
     world.allow(json!([{"name": "paint"}]));
     world.apply_in_team("MqttUser", json!({"authentication": {"x509": {"lifetime": "87600h"}}}));
     let running = world.start_until_ready().await;
@@ -95,7 +94,7 @@ async fn a_team_cannot_keep_a_ca_trusted_for_years_or_revoke_anothers_certificat
 async fn an_operator_that_starts_during_a_rollout_changes_no_status() {
     let (world, running) = World::ready().await;
     world.server.put(&world.cluster_path(), |cluster| {
-        cluster["spec"]["version"] = json!("0.2.0");
+        cluster["spec"]["version"] = json!("0.5.0");
         cluster["spec"]["rollout"]["paused"] = json!(true);
     });
     world.until_cluster_reason("Ready", "Paused").await;

@@ -53,7 +53,7 @@ async fn until_reported(world: &World, key: &str, field: &str) {
 }
 
 async fn keep_their_records(is_operator_down: bool) {
-    let world = World::quickstart_at(8);
+    let world = World::quickstart();
     world.edit_rule("first");
     world.apply_acl("limits", spec(LIMITS));
     world.apply_user("pump-1", spec("clientIDs: ['pump-*'], groups: [pumps]"));
@@ -121,7 +121,7 @@ async fn an_unreadable_or_invalid_cluster_without_an_accepted_spec_still_gets_re
     for (field, value) in
         [("spec.replicas", json!(TOO_LARGE)), ("spec.brokerConfig.typo", json!(1))]
     {
-        let world = World::quickstart_at(8);
+        let world = World::quickstart();
         let running = world.start_until_ready().await;
         running.stop().await;
         let config = "/api/v1/namespaces/iot/configmaps/fleet-config";
@@ -149,7 +149,7 @@ async fn an_unreadable_or_invalid_cluster_without_an_accepted_spec_still_gets_re
 #[test]
 fn a_default_never_replaces_an_unreadable_access_setting_of_a_cluster() {
     for fields in ["policy: {defaultAccess: {receive: Future}}", "tls: {revocation: 7}", "tls: 7"] {
-        let object = json!({"metadata": {}, "spec": spec(&format!("version: 0.2.0, {fields}"))});
+        let object = json!({"metadata": {}, "spec": spec(&format!("version: 0.5.0, {fields}"))});
         assert_eq!(for_access_control(&decode(&object).unwrap(), &ClusterFacts::default()), None);
     }
 }
@@ -158,7 +158,7 @@ fn a_default_never_replaces_an_unreadable_access_setting_of_a_cluster() {
 async fn new_unreadable_objects_grant_nothing_and_an_unreadable_status_does_not_matter() {
     let world = World::quickstart();
     let put = |key, kind, spec| world.server.put(&path(key), |it| fill(it, kind, spec));
-    put("cluster/deep", "MqttCluster", json!({"version": "0.1.0", "podTemplate": nested(200)}));
+    put("cluster/deep", "MqttCluster", json!({"version": "0.4.0", "podTemplate": nested(200)}));
     put("backup/nightly", "MqttBackup", spec("destination: {}, keep: -1"));
     put("acl/limits", "MqttAcl", spec(&LIMITS.replacen("[Publish]", "[Publish, Future]", 1)));
     put("user/new", "MqttUser", spec("groups: [guests], clientIDs: 7"));

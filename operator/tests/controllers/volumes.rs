@@ -57,7 +57,7 @@ async fn a_cluster_that_is_deleted_and_applied_again_has_its_volumes_and_its_aut
         assert!(world.secret("fleet-server").is_null(), "no other key does");
 
         let changes = world.brokers.changes().len();
-        world.apply_cluster(json!({"version": "0.1.0", "rollout": {"minimumStable": "0s"}}));
+        world.apply_cluster(json!({"version": "0.4.0", "rollout": {"minimumStable": "0s"}}));
         let running = world.start();
         world.until("everything is ready again", World::is_all_ready).await;
         assert_eq!(cluster_id(&world), id);
@@ -74,7 +74,7 @@ async fn a_cluster_that_is_deleted_and_applied_again_has_its_volumes_and_its_aut
 
 #[tokio::test]
 async fn the_ca_is_adopted_although_the_operator_died_right_after_a_root_switch() {
-    let (world, running) = World::ready_at(5).await;
+    let (world, running) = World::ready().await;
     world.until("volumes and authority are kept", is_kept).await;
     world.set_spec("tls", json!({"authority": {"rotation": {"root": 1}}}));
     until_phase(&world, "Trusting", &[0, 1]).await;
@@ -114,7 +114,7 @@ async fn the_ca_is_deleted_with_the_last_volume_and_at_once_under_the_delete_pol
     }
     assert!(world.server.object(CA).is_none());
 
-    world.apply_cluster(json!({"version": "0.1.0", "rollout": {"minimumStable": "0s"},
+    world.apply_cluster(json!({"version": "0.4.0", "rollout": {"minimumStable": "0s"},
         "storage": {"whenDeleted": "Delete"}}));
     world.until("everything is ready", World::is_all_ready).await;
     world
@@ -135,7 +135,7 @@ async fn a_cluster_recreated_with_fewer_brokers_first_starts_all_that_have_a_vol
     world.until_at_rest(&running).await;
     world.until("volumes and authority are kept", is_kept).await;
     world.delete(&world.cluster_path());
-    world.apply_cluster(json!({"version": "0.1.0", "replicas": 1,
+    world.apply_cluster(json!({"version": "0.4.0", "replicas": 1,
         "rollout": {"minimumStable": "0s"}}));
     world
         .until("one is left", |world| {
@@ -159,7 +159,7 @@ async fn a_volume_of_another_cluster_is_reported_with_a_fix_command() {
         claim["metadata"]["annotations"] = json!({"mqtt.dunlin.io/cluster-id": "01AAA"});
     });
     world.brokers.set_up("fleet-1", false);
-    world.apply_cluster(json!({"version": "0.1.0", "replicas": 1,
+    world.apply_cluster(json!({"version": "0.4.0", "replicas": 1,
         "rollout": {"minimumStable": "0s"}}));
     let running = world.start();
     world.until("one broker serves", |world| World::is_ready(&world.cluster())).await;
@@ -211,7 +211,7 @@ async fn a_size_that_the_storage_class_refuses_can_be_reverted() {
 
 #[tokio::test]
 async fn a_hold_is_in_effect_from_the_first_start_on_adopted_volumes() {
-    let (world, running) = World::ready_at(5).await;
+    let (world, running) = World::ready().await;
     world.until("volumes and authority are kept", is_kept).await;
     running.stop().await;
     world.delete(&world.cluster_path());
@@ -220,7 +220,7 @@ async fn a_hold_is_in_effect_from_the_first_start_on_adopted_volumes() {
     });
     // No broker responds, so the status never reports the cluster as bootstrapped.
     (0..3).for_each(|ordinal| world.brokers.set_up(&format!("fleet-{ordinal}"), false));
-    world.apply_cluster(json!({"version": "0.1.0", "rollout": {"holdFeatureLevel": true}}));
+    world.apply_cluster(json!({"version": "0.4.0", "rollout": {"holdFeatureLevel": true}}));
     let running = world.start();
     let config =
         |world: &World| world.server.object("/api/v1/namespaces/iot/configmaps/fleet-config");

@@ -18,7 +18,7 @@ pub(crate) const GROUP: &str = "/apis/mqtt.dunlin.io/v1alpha1/namespaces/iot";
 pub(crate) const CLAIMS: &str = "/api/v1/namespaces/iot/persistentvolumeclaims";
 const DEADLINE: Duration = Duration::from_secs(60);
 /// A version without an image.
-pub(crate) const MISSING_VERSION: &str = "0.1.99";
+pub(crate) const MISSING_VERSION: &str = "0.4.99";
 
 /// The operator's simulated environment.
 pub(crate) struct World {
@@ -58,13 +58,6 @@ impl World {
     pub(crate) fn quickstart() -> Self {
         let world = Self::new();
         world.apply_quickstart();
-        world
-    }
-
-    /// The quickstart, with brokers of this feature level.
-    pub(crate) fn quickstart_at(level: u32) -> Self {
-        let world = Self::quickstart();
-        world.brokers.set_feature_level(level);
         world
     }
 
@@ -116,7 +109,7 @@ impl World {
     }
 
     pub(crate) fn apply_quickstart(&self) {
-        self.apply_cluster(json!({"version": "0.1.0", "rollout": {"minimumStable": "0s"}}));
+        self.apply_cluster(json!({"version": "0.4.0", "rollout": {"minimumStable": "0s"}}));
         self.apply_user("pump-1", json!({"clusterRef": {"name": "fleet"}}));
         self.apply_user(
             "pump-2",

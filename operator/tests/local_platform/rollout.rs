@@ -29,22 +29,12 @@ fn new_settings_wait_for_their_window_and_are_rolled_back_if_the_broker_rejects_
 }
 
 #[test]
-fn a_held_feature_level_stays_until_the_hold_is_taken_away() {
+fn a_cap_below_the_floor_does_not_keep_a_cluster_from_serving() {
     let Some(mut env) = LocalFixture::with_brokers() else { return };
-    // The cap simulates an older binary.
-    let capped = "0s}\n  brokerConfig: {cluster: {feature_level_max: 2}}";
-    let spec = format!("replicas: 1\n  rollout: {{minimumStable: {capped}");
-    env.edit("cluster.yaml", "replicas: 3", &spec);
+    let spec = "replicas: 1\n  rollout: {holdFeatureLevel: true}\n  brokerConfig: {cluster: {feature_level_max: 2}}";
+    env.edit("cluster.yaml", "replicas: 3", spec);
     env.up();
-    let status = |field: &str| env.object("mqc", "fleet")["status"][field].clone();
-    env.until("the first level", || status("featureLevel") == 2);
-    env.is_ready_within("60s");
-    env.edit("cluster.yaml", capped, "0s, holdFeatureLevel: true}");
-    env.until_printed("MqttCluster fleet changed (cluster.yaml): applied after ");
-    let highest = env.ready_cluster()["status"]["supportedFeatureLevel"].take();
+    assert_eq!(env.ready_cluster()["status"]["featureLevel"], 10);
     let text = String::from_utf8(env.ctl("status").output().unwrap().stdout).unwrap();
-    let line = format!("Feature level: 2, held (the brokers support {highest})");
-    assert!(text.contains(&line), "{text}");
-    env.edit("cluster.yaml", ", holdFeatureLevel: true", "");
-    env.until("the level to rise", || status("featureLevel") == highest);
+    assert!(text.contains("Feature level: 10, held"), "{text}");
 }

@@ -19,7 +19,7 @@ use diagnosis::Evidence;
 use serde::{Deserialize, Serialize};
 
 use super::api_error::ApiError;
-use super::peer_query::{ANSWER_TIMEOUT, PeerQuery, QueryHandler, UNSUPPORTED, query_all};
+use super::peer_query::{ANSWER_TIMEOUT, PeerQuery, QueryHandler, query_all};
 use super::route_definition::{Answer, Call, Route, post};
 use super::worker_queries::on_each_worker;
 use super::{AdminContext, client_timeline, paging};
@@ -44,7 +44,7 @@ pub(super) fn query_handlers() -> Vec<QueryHandler> {
 
 /// Whether this broker registers its clients.
 fn is_enabled(context: &AdminContext) -> bool {
-    context.raft.state().registers_devices(context.gauges.config.devices.enabled)
+    context.gauges.config.devices.enabled == Some(true)
 }
 
 async fn list(Call(context, actor, query): Call<DeviceQuery>) -> Answer<DevicePage> {
@@ -112,8 +112,7 @@ async fn update(
     let (mut live, mut is_complete, started) = (HashMap::new(), asks, std::time::Instant::now());
     if asks && !online.is_empty() {
         let parts = query_all(context, actor, Activity(online.into())).await?;
-        // During an upgrade, the registry answers for the devices of older brokers.
-        is_complete = parts.unresponsive.iter().all(|it| it.reason == UNSUPPORTED);
+        is_complete = parts.unresponsive.is_empty();
         live.extend(parts.by_broker.into_values().flatten());
     }
     let (state, has_quorum) = (context.raft.state(), context.raft.status().has_leader_contact);

@@ -22,7 +22,7 @@ use serde::{Deserialize, Serialize};
 
 use super::convert::{check_filter, content, matches_search, summary};
 use super::page::{Page, Row};
-use super::{AdminContext, ApiError, audit, commit, require_deletion_level};
+use super::{AdminContext, ApiError, audit, commit};
 use crate::paging::page_size;
 use crate::peer_query::{PeerQuery, query_all};
 use crate::route_definition::{Answer, Call};
@@ -217,7 +217,6 @@ pub(super) async fn delete(
         return Ok(Json(answer.unwrap_or(nothing)));
     }
     let Some(message) = read_replicated(&context, &id).await? else { return Ok(Json(nothing)) };
-    require_deletion_level(&context)?;
     audit_deletion(&actor, &message);
     let (due_at, number) = key_of(&id);
     let deleted = commit(&context, &Operation::DeleteDelayed { due_at, number }).await?;

@@ -7,7 +7,6 @@ use broker_admin_api::{
     Gathered, MessageWay, WayCounts, WayExtension, WayIntegrationOutcome, WayRequest, WayRetained,
     WayRight,
 };
-use broker_core::cluster_state::Feature;
 use broker_core::engine::Admission;
 use broker_core::feed::Stamp;
 use broker_core::router::{Author, Message};
@@ -247,11 +246,15 @@ fn explain_retained(
 ) -> WayRetained {
     let raft = &context.raft;
     let policy = context.records.current();
-    let owner = raft.state().has_feature(Feature::Reserves).then(|| (author, policy.team_quotas()));
     if payload.is_empty() {
         WayRetained::Removed
     } else if raft.state().is_disk_low()
-        || !raft.retained().has_capacity(message, raft.retained_limits(), owner)
+        || !raft.retained().has_capacity(
+            message,
+            raft.retained_limits(),
+            author,
+            policy.team_quotas(),
+        )
     {
         WayRetained::Refused
     } else {

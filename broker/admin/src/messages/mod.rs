@@ -13,8 +13,7 @@ mod shared_subscriptions;
 mod subscriptions;
 
 use broker_admin_api::AdminRole::{Operator, Viewer};
-use broker_admin_api::{Reason, path};
-use broker_core::cluster_state::Feature;
+use broker_admin_api::path;
 use broker_core::state::{Operation, OperationOutcome};
 use broker_records::Actor;
 use broker_records::audit::PendingAuditEntry;
@@ -65,16 +64,6 @@ pub(super) fn query_handlers() -> Vec<QueryHandler> {
         QueryHandler::of::<explain_routing::ListenerOf>(),
         QueryHandler::of::<receivers::Receivers>(),
     ]
-}
-
-/// Checks that the feature level supports individual deletions from the replicated state.
-pub(super) fn require_deletion_level(context: &AdminContext) -> Result<(), ApiError> {
-    if context.raft.state().has_feature(Feature::SingleRemovals) {
-        return Ok(());
-    }
-    let level = Feature::SingleRemovals.level();
-    let message = format!("this deletion needs feature level {level}: upgrade all brokers");
-    Err(ApiError::new(Reason::FeatureLevelTooLow, message))
 }
 
 /// Commits an operation, and waits until the brokers have applied it. False if it found nothing.

@@ -86,10 +86,6 @@ async fn admit(context: &AdminContext, request: PublishRequest) -> Result<Messag
 
 fn to_api_error(error: FeedError) -> ApiError {
     match error {
-        FeedError::TooOld => ApiError::new(
-            Reason::FeatureLevelTooLow,
-            "publishing needs feature level 5: upgrade all brokers",
-        ),
         FeedError::Unavailable => ApiError::new(
             Reason::Unavailable,
             format!("{error}; the message may still be published"),

@@ -4,8 +4,7 @@ use axum::Json;
 use broker_admin_api::{
     EntryDeleted, Listing, MessageContent, MessageSummary, RetainedQuery, RetainedRequest,
 };
-use broker_core::cluster_state::{Command, Feature, RetainedStore};
-use broker_core::retained::RetainedChange;
+use broker_core::cluster_state::{Command, RetainedStore};
 use broker_core::router::Message;
 use broker_core::topic::matches;
 use broker_core::types::Millis;
@@ -98,11 +97,7 @@ pub(super) async fn delete(
     let deleted = context.raft.retained().message(&topic).is_some();
     if deleted {
         audit(&actor, format!("deleted the retained message of {}", truncate(&topic)));
-        let removal = match context.raft.state().has_feature(Feature::SingleRemovals) {
-            true => Command::DeleteRetained(topic.into()),
-            // A subscription in its first seconds gets this as an empty message.
-            false => Command::Retain(RetainedChange { topic: topic.into(), message: None }),
-        };
+        let removal = Command::DeleteRetained(topic.into());
         let proposed = context.raft.propose(&removal).await?;
         context.raft.wait_applied_everywhere(proposed.log_index).await;
     }

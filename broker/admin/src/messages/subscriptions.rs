@@ -19,7 +19,7 @@ use serde::{Deserialize, Serialize};
 
 use super::convert::{check_topic, matches_search};
 use super::page::{Page, Row};
-use super::{AdminContext, ApiError, audit, commit, require_deletion_level};
+use super::{AdminContext, ApiError, audit, commit};
 use crate::paging::page_size;
 use crate::peer_query::{PeerQuery, query_all};
 use crate::route_definition::{Answer, Call};
@@ -181,7 +181,6 @@ pub(super) async fn delete(
         match (store.is_subscriber_connected(client_id, filter), parts.unresponsive.first()) {
             (Some(true), _) if deleted => tokio::time::sleep(LOOK_PAUSE).await,
             (Some(false), _) => {
-                require_deletion_level(&context)?;
                 if !deleted {
                     audit_deletion(&actor, &key);
                 }

@@ -22,7 +22,7 @@ const KEY_BYTES: usize = 100;
 pub(crate) async fn export(
     Call(context, actor, body): Call<PersonRequest>,
 ) -> Answer<PersonMessages> {
-    let (request, started) = (validate_request(&context, body)?, Instant::now());
+    let (request, started) = (validate_request(body)?, Instant::now());
     let mut page =
         PersonMessages { messages: Vec::new(), next: Some(search::initial_cursor(&request)) };
     let mut bytes = 0;

@@ -20,7 +20,7 @@ use crate::worker_queries::command;
 use broker_services::audit;
 
 pub(crate) async fn forget(Call(context, actor, body): Call<PersonRequest>) -> Answer<Forgotten> {
-    let (request, started) = (validate_request(&context, body)?, Instant::now());
+    let (request, started) = (validate_request(body)?, Instant::now());
     let name = &request.username;
     let (shown, broker) = (truncate(name), context.links.name());
     audit::record_action(PendingAuditEntry::action(

@@ -25,7 +25,6 @@ pub(super) use self::export::export;
 pub(super) use self::forget::forget;
 use super::AdminContext;
 use super::api_error::ApiError;
-use super::audit::records_with_audit;
 use super::clients::{list_from_workers, with_dates};
 use super::route_definition::{Answer, Call, Route, post};
 use crate::worker_queries::inspect;
@@ -43,7 +42,7 @@ pub(super) fn routes() -> Vec<Route> {
 }
 
 async fn find(Call(context, _, body): Call<PersonRequest>) -> Answer<Person> {
-    let request = validate_request(&context, body)?;
+    let request = validate_request(body)?;
     let policy = context.records.read_latest().await?;
     let mut sessions = sessions_in_memory(&context, &request).await?;
     let events = super::client_timeline::user_events(&context, &request.username).await?;
@@ -98,10 +97,7 @@ async fn look_up_user(context: &AdminContext, name: &str) -> (Option<String>, Op
     }
 }
 
-fn validate_request(
-    context: &AdminContext,
-    request: PersonRequest,
-) -> Result<Arc<PersonRequest>, ApiError> {
+fn validate_request(request: PersonRequest) -> Result<Arc<PersonRequest>, ApiError> {
     let invalid = |message: String| ApiError::new(Reason::InvalidField, message);
     let name = &request.username;
     if name.is_empty() || name.len() > u16::MAX.into() || name.contains('\0') {
@@ -120,7 +116,6 @@ fn validate_request(
             )));
         }
     }
-    records_with_audit(context)?;
     Ok(Arc::new(request))
 }
 

@@ -58,7 +58,7 @@ impl<E: Environment> Feeds<E> {
     /// Joins the feed, replacing this broker's earlier membership. Cancel-safe.
     ///
     /// # Errors
-    /// `Lost` if the feed does not exist, `TooOld`, `Unavailable`. The caller must retry after
+    /// `Lost` if the feed does not exist, `Unavailable`. The caller must retry after
     /// `Unavailable`, because messages may already be assigned to this broker.
     pub async fn join(&self, feed: &str) -> Result<Member<E>, FeedError> {
         let (answer, answered) = oneshot::channel();

@@ -12,11 +12,9 @@ use std::mem::take;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use broker_core::cluster_state::Feature;
 use broker_core::engine::CommitLevel;
 use broker_core::feed::{
-    BIRTHS_FEED, EXTENSION_DEAD_PREFIX, FeedError, FeedLag, FeedSpec, Publication, PublishOutcome,
-    Publishing, Queued, Stamp, WhenFull,
+    FeedError, FeedLag, FeedSpec, Publication, PublishOutcome, Publishing, Queued, Stamp,
 };
 use broker_core::router::Message;
 use broker_core::state::feeds::FeedOperation;
@@ -98,21 +96,9 @@ impl<E: Environment> Feeds<E> {
     /// nothing if it is unchanged. On return, this broker uses the new set.
     ///
     /// # Errors
-    /// `TooOld`, `Unavailable`, `TooLarge`.
+    /// `Unavailable`, `TooLarge`.
     pub async fn declare(&self, serial: u64, mut feeds: Vec<FeedSpec>) -> Result<(), FeedError> {
         feeds.sort_by(|a, b| a.name.cmp(&b.name));
-        // An older broker would declare the feeds again without these.
-        feeds.retain(|feed| match &*feed.name {
-            BIRTHS_FEED => self.store.has_feature(Feature::BirthHistory),
-            name => {
-                !name.starts_with(EXTENSION_DEAD_PREFIX)
-                    || self.store.has_feature(Feature::HookRetries)
-            }
-        });
-        if !self.store.has_feature(Feature::RefusingQueues) {
-            let refusing = feeds.iter_mut().filter(|it| it.when_full == WhenFull::Refuse);
-            refusing.for_each(|it| it.when_full = WhenFull::DropNewest);
-        }
         if feeds == self.store.declared_feeds() {
             return Ok(());
         }
@@ -160,7 +146,7 @@ impl<E: Environment> Feeds<E> {
     /// Removes messages by their numbers, and waits until this broker has applied that.
     ///
     /// # Errors
-    /// `TooOld`, `Unavailable`.
+    /// `Unavailable`.
     pub async fn remove(&self, feed: &str, numbers: &[u64]) -> Result<(), FeedError> {
         self.propose(removal_operations(feed, numbers), CommitLevel::AppliedHere).await.map(drop)
     }
@@ -297,14 +283,12 @@ impl<E: Environment> Feeds<E> {
         reach: CommitLevel,
     ) -> impl Future<Output = Result<Vec<OperationOutcome>, FeedError>> + Send + use<E> {
         let (raft, now) = (self.raft.clone(), self.raft.now());
-        let proposed = self.store.has_feature(Feature::Feeds).then(|| {
-            join_all(
-                batches.into_iter().map(|batch| raft.propose_operations(now, batch.into(), reach)),
-            )
-        });
+        let proposed = join_all(
+            batches.into_iter().map(|batch| raft.propose_operations(now, batch.into(), reach)),
+        );
         async move {
             let mut outcomes = Vec::new();
-            for answer in proposed.ok_or(FeedError::TooOld)?.await {
+            for answer in proposed.await {
                 match answer {
                     // A batch is stale if a later one of this process has overtaken it.
                     Ok(proposed) if !proposed.outcomes.contains(&OperationOutcome::Stale) => {

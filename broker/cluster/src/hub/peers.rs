@@ -12,9 +12,6 @@ use broker_process::poison_free_lock::lock;
 
 /// Sends frames to peers. Frames to a node arrive in order unless the link fails.
 pub(super) trait PeerTransport: Send {
-    /// Whether the node supports this feature level.
-    fn knows(&self, node: NodeId, level: u16) -> bool;
-
     /// Queues a frame; false if there is no link to the node.
     fn send(&self, node: NodeId, kind: u8, body: &[u8]) -> bool;
 
@@ -23,10 +20,6 @@ pub(super) trait PeerTransport: Send {
 }
 
 impl<L: PeerLinks> PeerTransport for L {
-    fn knows(&self, node: NodeId, level: u16) -> bool {
-        self.feature_level_max(node).is_some_and(|known| known >= level)
-    }
-
     fn send(&self, node: NodeId, kind: u8, body: &[u8]) -> bool {
         PeerLinks::send(self, node, kind, body).is_ok()
     }

@@ -1,7 +1,6 @@
 //! The wire format of messages between hubs. Pure.
 
 use broker_core::client_id_claims::{Claim, FromArbiter, ToArbiter, ToPeer};
-use broker_core::forward_batch_format::NUMBERS_LEVEL;
 use broker_core::interest::InterestMessage;
 use broker_core::session::{HandoverItem, SessionState};
 use broker_core::types::{Millis, NodeId};
@@ -10,8 +9,6 @@ use serde::{Deserialize, Serialize};
 
 use crate::{FRAME_BODY_BYTES_MAX, FrameKind};
 
-/// Messages for the receiver's sessions, in the format of `broker_core::forward_batch_format`.
-pub(super) const PUBLISHES: u8 = FrameKind::HUB_FIRST;
 /// An [`InterestMessage`].
 pub(super) const INTEREST: u8 = FrameKind::HUB_FIRST + 1;
 /// A [`ToArbiter`].
@@ -23,17 +20,14 @@ pub(super) const TO_PEER: u8 = FrameKind::HUB_FIRST + 4;
 /// A leading fragment of the next non-fragment frame. A session may exceed one frame.
 pub(super) const PART: u8 = FrameKind::HUB_FIRST + 5;
 
-/// A [`BacklogFrame`]. Sent only to nodes that support [`REMAINDER_LEVEL`].
+/// A [`BacklogFrame`].
 pub(super) const REMAINDER: u8 = FrameKind::HUB_FIRST + 6;
-/// Like [`PUBLISHES`], with a channel's trailer. It replaces that frame from feature level 10.
+/// A batch of `broker_core::forward_batch_format`, with a channel's trailer.
 pub(super) const NUMBERED: u8 = FrameKind::HUB_FIRST + 7;
-/// A [`Heartbeat`], from feature level 10.
+/// A [`Heartbeat`].
 pub(super) const HEARTBEAT: u8 = FrameKind::HUB_FIRST + 8;
 /// The last kind of the hub's frames.
 pub(super) const LAST: u8 = HEARTBEAT;
-
-/// The feature level from which nodes buffer and serve the backlog of a moved session.
-pub(super) const REMAINDER_LEVEL: u16 = NUMBERS_LEVEL;
 
 /// Transfers the messages that reached a node after it handed a session over.
 #[derive(Debug, PartialEq, Serialize, Deserialize)]

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker_core::cluster_state::{
-    ClusterState, Command, CommandBatch, Feature, SnapshotError, StateSnapshot,
+    ClusterState, Command, CommandBatch, SnapshotError, StateSnapshot,
 };
 use broker_core::message_store::{FileRange, MessageStore};
 use broker_core::state::LogGap;
@@ -243,7 +243,7 @@ impl<E: Environment> RaftGroup<E> {
         self.raft.runtime_config().elect(false);
         let installed = self.raft.install_full_snapshot(vote, snapshot).await;
         installed.map_err(stopped_error)?;
-        let marker = self.rewind_marker(self.level.level_max).filter(|_| !is_latest);
+        let marker = self.rewind_marker().filter(|_| !is_latest);
         let mark = policy
             .set_provisional(awaits_policy)
             .and_then(|it| self.command_payload(&Command::ApplyPolicy(it)));
@@ -258,9 +258,8 @@ impl<E: Environment> RaftGroup<E> {
     }
 
     /// The entry that must precede all clients' operations after history was lost.
-    pub(super) fn rewind_marker(&self, feature_level: u16) -> Option<Payload> {
+    pub(super) fn rewind_marker(&self) -> Option<Payload> {
         self.command_payload(&Command::LogGap(LogGap::Rewound))
-            .filter(|_| Feature::LogGaps.is_enabled_at(feature_level))
     }
 
     fn command_payload(&self, command: &Command) -> Option<Payload> {

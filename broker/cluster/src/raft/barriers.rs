@@ -6,7 +6,6 @@ use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::{AcqRel, Acquire};
 use std::time::Duration;
 
-use broker_core::cluster_state::Feature;
 use broker_core::engine::BarrierKind;
 use broker_core::state::WillStorage;
 use broker_core::types::NodeId;
@@ -27,10 +26,10 @@ use crate::runtime_traits::{Environment, PeerLinks, spawn};
 /// How long a lookup waits for uncommitted retained messages. Later ones arrive live.
 const RETAINED_TIMEOUT: Duration = Duration::from_millis(375);
 
-/// Follows the index of a [`kind::APPLIED`] that also waits for the workers. Since feature level 9.
+/// Follows the index of a [`kind::APPLIED`] that also waits for the workers.
 const FLUSH: u8 = 1;
 
-/// A [`kind::APPLIED`] that asks a peer to flush its own links. Brokers older than 0.4.0 reject it.
+/// A [`kind::APPLIED`] that asks a peer to flush its own links.
 const FLUSH_LINKS: &[u8] = &[2];
 
 /// A [`kind::APPLIED`] that is answered at once. It shows that the sender's earlier frames have arrived.
@@ -112,8 +111,7 @@ impl<E: Environment> RaftGroup<E> {
     /// Waits until every broker has applied an entry, and has received this one's messages.
     async fn flush_everywhere(&self, log_index: u64) {
         let _ = E::Runtime::timeout(APPLIED_TIMEOUT, self.wait_flushed_locally(log_index)).await;
-        let mut body = log_index.to_le_bytes().to_vec();
-        body.extend(self.state().has_feature(Feature::LocalWills).then_some(FLUSH));
+        let body = [&log_index.to_le_bytes()[..], &[FLUSH]].concat();
         self.query_peers(body, APPLIED_TIMEOUT).await;
     }
 

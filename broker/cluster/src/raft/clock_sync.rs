@@ -3,7 +3,7 @@
 use std::sync::{Arc, Once};
 use std::time::Duration;
 
-use broker_core::cluster_state::{Command, Feature};
+use broker_core::cluster_state::{Command, FEATURE_LEVEL_FLOOR};
 use broker_core::state::ReplicatedState;
 use broker_core::time::{Adjustment, Interval, Reading, Round, TimeMark, difference};
 use broker_core::types::{Millis, NodeId};
@@ -98,7 +98,9 @@ impl<E: Environment> ClockSync<E> {
 
     /// Runs until it is dropped.
     pub(super) async fn run(self) {
+        // No broker serves until it knows the time, so none serves below the floor.
         let mut level = self.machine.watch_feature_level();
+        let _ = level.wait_for(|level| *level >= FEATURE_LEVEL_FLOOR).await;
         while !self.time.is_known() {
             if !(self.has_current_calendar().await && self.compare_clocks().await) {
                 E::Runtime::sleep(START_PAUSE).await;
@@ -106,8 +108,7 @@ impl<E: Environment> ClockSync<E> {
         }
         loop {
             let pause = if self.links.live().is_empty() { ROUND_PAUSE_ALONE } else { ROUND_PAUSE };
-            // The first mark is due as soon as the feature level allows it.
-            let _ = E::Runtime::timeout(pause, level.changed()).await;
+            E::Runtime::sleep(pause).await;
             self.compare_clocks().await;
         }
     }
@@ -150,9 +151,6 @@ impl<E: Environment> ClockSync<E> {
     }
 
     async fn query_time(&self, node: NodeId) -> Option<ClockSample> {
-        self.links
-            .feature_level_max(node)
-            .filter(|level| Feature::ClusterTime.is_enabled_at(*level))?;
         let requested_at = self.time.clock.now();
         let request = self.links.request(node, kind::TIME, &[]);
         let body = E::Runtime::timeout(REQUEST_TIMEOUT, request).await.ok()?.ok()?;
@@ -189,7 +187,7 @@ impl<E: Environment> ClockSync<E> {
                 .count(),
             is_leader: status.role == RaftRole::Leader && status.has_leader_contact,
             has_deadlines: !self.time.is_known() && self.has_deadlines(),
-            calendar: state.has_feature(Feature::ClusterTime).then_some(&calendar),
+            calendar: &calendar,
         };
         if round.awaits_time_sync() {
             static LOGGED: Once = Once::new();
@@ -292,8 +290,7 @@ impl<E: Environment> DateSource for NodeTime<E> {
     }
 
     fn now(&self) -> Option<u64> {
-        let is_agreed = self.is_known() && self.state.has_feature(Feature::ClusterTime);
-        is_agreed.then(|| self.date().0)
+        self.is_known().then(|| self.date().0)
     }
 
     fn date_of(&self, time: u64) -> u64 {

@@ -1,9 +1,11 @@
-//! Raises the cluster's feature level once every member supports the next one.
+//! Raises the cluster's feature level: to the floor at once, and further once every member supports it.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker_core::cluster_state::{Command, CommandBatch, FEATURE_LEVEL_MAX, RetainedLimits};
+use broker_core::cluster_state::{
+    Command, CommandBatch, FEATURE_LEVEL_FLOOR, FEATURE_LEVEL_MAX, RetainedLimits,
+};
 use broker_core::types::NodeId;
 use openraft::AsyncRuntime;
 use openraft::async_runtime::WatchReceiver;
@@ -33,23 +35,20 @@ pub(super) struct FeatureLevel<E: Environment> {
 }
 
 impl<E: Environment> FeatureLevel<E> {
-    /// Checks periodically until the maximum level is reached or Raft stops.
+    /// Checks periodically and after each election, until Raft stops.
     pub(super) async fn raise(mut self) {
-        loop {
-            let level_max = self.level_max;
-            if self.current.wait_for(|current| *current < level_max).await.is_err() {
-                return;
-            }
-            E::Runtime::sleep(self.interval).await;
+        let (level_max, mut metrics) = (self.level_max, self.raft.server_metrics());
+        while self.current.wait_for(|current| *current < level_max).await.is_ok() {
+            self.raise_if_supported().await;
+            let _ = E::Runtime::timeout(self.interval, metrics.changed()).await;
             if self.raft.metrics().borrow_watched().running_state.is_err() {
                 return;
             }
-            self.raise_if_supported().await;
         }
     }
 
     /// Raises the level now, if this node is leader and all members support a higher one.
-    pub(super) async fn raise_if_supported(&self) {
+    async fn raise_if_supported(&self) {
         if !self.raft.is_leader() || self.common_supported_level().is_none() {
             return;
         }
@@ -59,17 +58,15 @@ impl<E: Environment> FeatureLevel<E> {
         }
     }
 
-    /// The level that all members support, if above the current one. Requires a link to each.
+    /// The level that all members support, if above the current one. A member without a link counts
+    /// as supporting the floor, because it cannot connect otherwise.
     fn common_supported_level(&self) -> Option<u16> {
         let metrics = self.raft.server_metrics().borrow_watched().clone();
-        let this = self.links.node_id();
-        let mut level = self.level_max;
-        for (node, _) in metrics.membership_config.nodes() {
-            let node = NodeId(*node);
-            if node != this {
-                level = level.min(self.links.feature_level_max(node)?);
-            }
-        }
+        let members = metrics.membership_config.nodes().map(|(node, _)| NodeId(*node));
+        let level = members
+            .filter(|node| *node != self.links.node_id())
+            .map(|node| self.links.feature_level_max(node).unwrap_or(FEATURE_LEVEL_FLOOR))
+            .fold(self.level_max, u16::min);
         (level > *self.current.borrow()).then_some(level)
     }
 

@@ -1,7 +1,7 @@
 //! Obtains intact copies of damaged messages from peers or the Raft log, and serves peers. IO.
 //!
 //! A [`kind::COPIES`] request has one of two forms. A stream's name and a chunk's metadata return the
-//! chunk's body, or nothing if it is corrupt. From feature level 9, [`LIST_MARK`] and a list of
+//! chunk's body, or nothing if it is corrupt.  [`LIST_MARK`] and a list of
 //! addresses return a [`MessageCopy`] for each.
 
 use std::io;

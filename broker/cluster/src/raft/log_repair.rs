@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::ops::Range;
 
-use broker_core::cluster_state::{ClusterState, Command, CommandBatch, Feature};
+use broker_core::cluster_state::{ClusterState, Command, CommandBatch};
 use broker_core::state::LogGap;
 use openraft::entry::RaftEntry;
 use openraft::{EntryPayload, Membership};
@@ -318,13 +318,9 @@ impl GapFiller<'_> {
     }
 
     fn write_gap_marker(&mut self, gap: LogGap) -> io::Result<()> {
-        let mut entry = Entry::new_blank(self.next_id()?);
-        if Feature::LogGaps.is_enabled_at(self.config.feature_level_max) {
-            let command = Command::LogGap(gap).encode().map_err(io::Error::other)?;
-            let batch = CommandBatch::new(self.config.retained_limits, [&command]);
-            entry.payload = EntryPayload::Normal(batch);
-        }
-        self.push(&entry)
+        let command = Command::LogGap(gap).encode().map_err(io::Error::other)?;
+        let batch = CommandBatch::new(self.config.retained_limits, [&command]);
+        self.push(&Entry { log_id: self.next_id()?, payload: EntryPayload::Normal(batch) })
     }
 
     fn next_id(&self) -> io::Result<LogId> {

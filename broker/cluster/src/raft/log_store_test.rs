@@ -1,6 +1,8 @@
 use std::path::Path;
 
-use broker_core::cluster_state::{ClusterState, CommandBatch, RetainedLimits};
+use broker_core::cluster_state::{
+    ClusterState, Command, CommandBatch, FEATURE_LEVEL_FLOOR, RetainedLimits,
+};
 use broker_core::types::NodeId;
 use openraft::entry::RaftEntry;
 use openraft::testing::log::{StoreBuilder, Suite};
@@ -23,12 +25,15 @@ impl StoreBuilder<TypeConfig, LogStore, StateMachine, tempfile::TempDir> for Bui
     async fn build(&self) -> Result<Stores, openraft::StorageError<TypeConfig>> {
         let directory = tempfile::tempdir().unwrap();
         let log = open(directory.path());
+        let raise = Command::RaiseFeatureLevel { level: FEATURE_LEVEL_FLOOR }.encode().unwrap();
+        let mut state = ClusterState::default();
+        state.apply(0, &CommandBatch::new(RetainedLimits::default(), [&raise])).unwrap();
         let machine = StateMachine::open(
             SnapshotStore::new(&directory.path().into()),
             Arc::clone(SpillStore::open(&directory.path().into(), 0).unwrap().as_ref()),
             GroupId::META,
             (NodeId(1), 1),
-            ClusterState::default(),
+            state,
         )
         .unwrap();
         Ok((directory, log, machine))

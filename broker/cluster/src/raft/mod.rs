@@ -287,11 +287,6 @@ impl<E: Environment> RaftGroup<E> {
         self.machine.watch_feature_level()
     }
 
-    /// On the leader, raises the feature level without waiting for the periodic check.
-    pub async fn raise_level_if_supported(&self) {
-        self.level.raise_if_supported().await;
-    }
-
     /// The retained messages as of the last applied entry; may be read from any thread.
     #[must_use]
     pub fn retained(&self) -> Arc<RetainedStore> {

@@ -4,7 +4,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker_core::cluster_state::Feature;
 use broker_core::state::ReplicatedState;
 use openraft::async_runtime::WatchReceiver;
 use openraft::{AsyncRuntime, Instant};
@@ -201,10 +200,7 @@ pub(super) async fn expire_queued<E: Environment>(
             released_at = InstantOf::<E>::now();
             state.release_reassigned().into_iter().for_each(drop_in_background::<E>);
         }
-        if raft.is_leader()
-            && state.has_feature(Feature::QueueExpiry)
-            && state.queued_messages() > 0
-        {
+        if raft.is_leader() && state.queued_messages() > 0 {
             let (state, now) = (Arc::clone(&state), time.now());
             for batch in E::blocking(move || Ok(state.find_expired(now))).await.unwrap_or_default()
             {

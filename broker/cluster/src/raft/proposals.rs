@@ -24,7 +24,7 @@ use crate::runtime_traits::Environment;
 /// Maximum queued proposals. A forwarded batch counts as one.
 const QUEUE_MAX: usize = 16_384;
 
-/// Flags of forwarded proposals, from `Feature::FleetRounds`: they can wait for a fleet's next round,
+/// Flags of forwarded proposals: they can wait for a fleet's next round,
 /// and they come from a fleet themselves.
 const CAN_WAIT: u32 = 1 << 31;
 const HAS_FLEET: u32 = 1 << 30;
@@ -273,13 +273,11 @@ pub(super) fn reply_not_leader(replier: Replier) {
 /// Encodes a follower's round: the number of commands with the flags, and the commands.
 pub(super) fn encode_forwarded<E: Environment>(
     batch: &[PendingProposal<E>],
-    traffic: Option<Traffic>,
+    traffic: Traffic,
 ) -> BytesMut {
-    let can_wait = |it: &Traffic| {
-        !it.has_waiting_client && batch.iter().all(|it| it.level <= CommitLevel::Committed)
-    };
-    let flags =
-        traffic.filter(can_wait).map_or(0, |it| CAN_WAIT | (HAS_FLEET * u32::from(it.has_fleet)));
+    let can_wait =
+        !traffic.has_waiting_client && batch.iter().all(|it| it.level <= CommitLevel::Committed);
+    let flags = if can_wait { CAN_WAIT | (HAS_FLEET * u32::from(traffic.has_fleet)) } else { 0 };
     let bytes: usize = batch.iter().map(|proposal| proposal.items.len()).sum();
     let mut body = BytesMut::with_capacity(size_of::<u32>() + bytes);
     body.put_u32_le(flags | batch.iter().map(|proposal| proposal.count).sum::<usize>() as u32);

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use broker_core::cluster_state::{CommandBatch, Feature, Outcome, RetainedLimits};
+use broker_core::cluster_state::{CommandBatch, Outcome, RetainedLimits};
 use broker_core::message_store::MessageStore;
 use broker_core::state::ReplicatedState;
 use broker_core::types::NodeId;
@@ -239,14 +239,15 @@ impl<E: Environment> Proposer<E> {
                 return fail_proposals(batch);
             }
             let (started, is_forwarded) = (InstantOf::<E>::now(), state != ServerState::Leader);
-            let result = if !is_forwarded {
+            let result = if !replica.has_reached_floor() {
+                None
+            } else if !is_forwarded {
                 reject_other_terms(&mut batch, term);
                 self.write(&mut batch).await
             } else {
                 reject_forwarded(&mut batch);
                 match leader.map(NodeId) {
                     Some(leader) if self.links.is_live(leader) && self.can_apply() => {
-                        let traffic = replica.has_feature(Feature::FleetRounds).then_some(traffic);
                         if self.forwarded_in.replace(term) != Some(term) {
                             self.reject_queued_forwarded();
                         }
@@ -355,7 +356,7 @@ impl<E: Environment> Proposer<E> {
         &self,
         leader: NodeId,
         batch: &mut [PendingProposal<E>],
-        traffic: Option<Traffic>,
+        traffic: Traffic,
     ) -> Option<Committed> {
         if batch.is_empty() {
             return None;

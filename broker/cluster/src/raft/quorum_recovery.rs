@@ -55,7 +55,7 @@ impl RaftGroup {
         let nodes = BTreeMap::from([(this, MemberNode { name: self.links.name().to_owned() })]);
         let alone = Membership::new(vec![BTreeSet::from([this])], nodes).map_err(stopped_error)?;
         let mut payloads = vec![EntryPayload::Membership(alone)];
-        payloads.extend(self.rewind_marker(*self.feature_level().borrow()));
+        payloads.extend(self.rewind_marker());
         let index = self.append_as_leader(term, self.stores.log.last_id(), payloads).await?;
         self.guard.trust_own_log().await.map_err(stopped_error)?;
         self.lead_after(index).await.map(drop)

@@ -137,8 +137,7 @@ impl<E: Environment> ReadLeases<E> {
                 let request = self.links.request(leader, kind::CONFIRM, &[]);
                 let is_leader = match E::Runtime::timeout(QUORUM_CHECK_TIMEOUT, request).await {
                     Ok(Ok(_)) => true,
-                    // Other errors mean an older version without this request, or a leader refusing
-                    // a non-member.
+                    // A leader also refuses a non-member.
                     Ok(refused @ Err(LinkError::Refused { .. })) => {
                         Refusal::of(&refused) != Some(Refusal::NotLeader)
                     }

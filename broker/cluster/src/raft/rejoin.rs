@@ -33,9 +33,6 @@ const POLL_TIMEOUT_ELECTIONS: u32 = 3;
 /// may be unelectable.
 const RESTARTED_ELECTIONS: u32 = 10;
 
-/// Leaders that support this feature level resend entries that a follower has lost.
-const LOG_REVERSION_LEVEL: u16 = 9;
-
 /// Ends the reason for a rebuild that the next process also reports as a loss.
 pub(super) const LOG_CONFLICT_SUFFIX: &str = "contradicts this broker's applied log";
 
@@ -260,24 +257,9 @@ impl<E: Environment> ReplicaGuard<E> {
         if self.stores.log.vote().is_some_and(|own| own.partial_cmp(&vote).is_none()) {
             return Ok(new_term());
         }
-        let mut response = self.raft.append_entries(request).await.map_err(io::Error::other)?;
-        let is_leader_outdated = || {
-            let level = self.links.feature_level_max(NodeId(vote.leader_id.voted_for));
-            level.is_some_and(|level| level < LOG_REVERSION_LEVEL)
-        };
-        self.voting.send_if_modified(|it| match response {
-            Ok(_) => !std::mem::replace(&mut it.has_matched, true),
-            // An older leader forgets this node's position only in a new term.
-            Err(AppendError::Conflict { .. })
-                if it.abstain_reason >= AbstainReason::Copied
-                    && !it.has_forced_election
-                    && is_leader_outdated() =>
-            {
-                it.has_forced_election = true;
-                response = new_term();
-                false
-            }
-            _ => false,
+        let response = self.raft.append_entries(request).await.map_err(io::Error::other)?;
+        self.voting.send_if_modified(|it| {
+            response.is_ok() && !std::mem::replace(&mut it.has_matched, true)
         });
         Ok(response)
     }

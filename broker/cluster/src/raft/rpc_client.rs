@@ -41,7 +41,7 @@ pub(super) mod kind {
     pub(in crate::raft) const TRANSFER: u8 = APPEND + 4;
     pub(in crate::raft) const PROPOSE: u8 = APPEND + 5;
     /// Answered when the entry of this index is applied. Without an index, returns one that follows
-    /// the node's pending retained messages, and whether they have arrived; older versions reject that.
+    /// the node's pending retained messages, and whether they have arrived.
     pub(in crate::raft) const APPLIED: u8 = APPEND + 6;
     /// Requests a read lease. The leader returns the index that the requester must apply.
     pub(in crate::raft) const CONFIRM: u8 = APPEND + 7;
@@ -60,7 +60,7 @@ pub(super) mod kind {
     pub(in crate::raft) const COPIES: u8 = APPEND + 13;
     /// Returns the system clock and the cluster time, eight bytes each. Since feature level 9.
     pub(in crate::raft) const TIME: u8 = APPEND + 15;
-    /// One-way: the follower lacks an entry that it acknowledged. Older versions ignore it.
+    /// One-way: the follower lacks an entry that it acknowledged.
     pub(in crate::raft) const REVERTED: u8 = APPEND + 14;
 }
 

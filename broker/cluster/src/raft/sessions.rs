@@ -144,11 +144,10 @@ impl<E: Environment> SessionProposer<E> {
         let origin = BatchOrigin { node: self.node, start: self.start, seq, settled };
         let (start, applied) = self.state.last_proposal_of(self.node);
         let applied = if start == self.start { applied } else { 0 };
-        let (mut limits, bytes) =
-            (self.state.limits_to_propose(self.limits), operations.len() as u64);
-        let measured = limits.payload_bytes.unwrap_or(0);
-        let estimate = batches.estimate_queued_bytes(measured, applied, limits.bytes_total_max);
-        limits.payload_bytes = limits.payload_bytes.and(Some(estimate));
+        let (bytes, measured) = (operations.len() as u64, self.state.queued_bytes());
+        let estimate =
+            batches.estimate_queued_bytes(measured, applied, self.limits.bytes_total_max);
+        let limits = SessionLimits { payload_bytes: Some(estimate), ..self.limits };
         let batch = SessionBatch { origin, now, limits, teams: self.state.team_uses(), operations };
         // Queue under the lock, to preserve sequence order.
         let proposed = self.queue.propose_when(&Command::Sessions(batch), level);

@@ -4,7 +4,6 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use broker_core::cluster_state::Feature;
 use openraft::AsyncRuntime;
 use openraft::async_runtime::WatchReceiver;
 
@@ -125,7 +124,7 @@ pub(super) async fn schedule_snapshots<E: Environment>(
             slowest,
         };
         writer.reserve(space_needed(machine, &inputs) + state.allowance().will_bytes());
-        let is_due = inputs.is_snapshot_due();
+        let is_due = state.has_reached_floor() && inputs.is_snapshot_due();
         peak = if is_due { queued_bytes } else { inputs.queued_bytes_peak };
         if is_due && raft.trigger().snapshot().await.is_err() {
             return;
@@ -172,19 +171,11 @@ fn space_needed<E: Environment>(machine: &StateMachine<E>, inputs: &SnapshotInpu
         totals.delayed_bytes + replicated.metadata_bytes() + machine.retained().totals().bytes;
     let whole = rest + inputs.queued_bytes + inputs.queued_messages * RECORD_BYTES;
     let grown = growth.snapshot_bytes + growth.bytes;
-    match replicated.has_feature(Feature::Segments) {
-        // Messages may still be stored in the last snapshot.
-        true => {
-            let references = inputs.queued_messages * REFERENCE_BYTES;
-            let state = (rest.min(grown) + references).max(whole.min(growth.snapshot_bytes));
-            let streams = replicated.streams();
-            state
-                + streams.tail_bytes()
-                + streams.referenced_bytes()
-                + machine.segments.space_needed()
-        }
-        false => whole.min(grown),
-    }
+    let references = inputs.queued_messages * REFERENCE_BYTES;
+    // Messages may still be stored in the last snapshot.
+    let state = (rest.min(grown) + references).max(whole.min(growth.snapshot_bytes));
+    let streams = replicated.streams();
+    state + streams.tail_bytes() + streams.referenced_bytes() + machine.segments.space_needed()
 }
 
 #[cfg(test)]

@@ -7,7 +7,7 @@ use std::io;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use broker_core::cluster_state::{Command, Feature, StateSnapshot, majority_checksum};
+use broker_core::cluster_state::{Command, StateSnapshot, majority_checksum};
 use broker_core::types::NodeId;
 use broker_process::poison_free_lock::lock;
 use bytes::Bytes;
@@ -102,7 +102,7 @@ pub(super) async fn propose_checksums<E: Environment>(
         E::Runtime::sleep(stores.machine.checksums.interval(interval)).await;
         if status.get().members.len() <= 1 {
             report_agreement(&stores.health, true);
-        } else if raft.is_leader() && stores.machine.state().has_feature(Feature::StateChecksums) {
+        } else if raft.is_leader() {
             let _ = proposals.propose(&Command::Checksum).await;
         }
     }

@@ -276,7 +276,7 @@ impl<E: Environment> StateMachine<E> {
             ..LogGrowth::default()
         };
         inner.snapshot = Some(snapshot);
-        self.publish_feature_level(inner.state.feature_level());
+        self.feature_level.send_replace(inner.state.feature_level());
         self.publish_policy(&inner);
         self.trail.send_replace(inner.state.audit_trail().clone());
         self.events.mark_all_ready();
@@ -286,15 +286,18 @@ impl<E: Environment> StateMachine<E> {
         earlier
     }
 
-    fn publish_feature_level(&self, level: u16) {
-        self.segments.set_feature_level(level);
-        self.feature_level.send_replace(level);
-    }
-
     fn publish_policy(&self, inner: &Inner) {
         let log_index = inner.applied.map_or(0, |applied| applied.index);
         let policy = Arc::new(inner.state.policy().clone());
         self.policy.send_replace(AppliedPolicy { log_index, policy });
+    }
+
+    /// Below the floor, a checksum would be of a layout that this version does not write.
+    fn offer_for_checksum(&self, log_id: LogId, state: &ClusterState) {
+        if self.replicated.has_reached_floor() {
+            let copy = (log_id, state.snapshot(), CompactionGuard::new(&self.segments));
+            self.checksums.offer(copy).into_iter().for_each(drop_in_background::<E>);
+        }
     }
 
     /// Applies one entry and returns the outcome for its proposer.
@@ -334,7 +337,9 @@ impl<E: Environment> StateMachine<E> {
                             self.report_losses(&losses);
                         }
                         Effect::EditOvertaken { id } => self.edit_queue.record_conflict(id),
-                        Effect::FeatureLevelRaised { level } => self.publish_feature_level(level),
+                        Effect::FeatureLevelRaised { level } => {
+                            _ = self.feature_level.send_replace(level)
+                        }
                         Effect::SessionsReady { sessions } => {
                             let (node, start) = self.this;
                             self.events.push_ready_sessions(node, start, sessions);
@@ -358,8 +363,7 @@ impl<E: Environment> StateMachine<E> {
             }
         }
         if outcome.outcomes.contains(&Outcome::Checksum) {
-            let copy = (entry.log_id, inner.state.snapshot(), CompactionGuard::new(&self.segments));
-            self.checksums.offer(copy).into_iter().for_each(drop_in_background::<E>);
+            self.offer_for_checksum(entry.log_id, &inner.state);
         }
         inner.applied = Some(entry.log_id);
         inner.growth.entries += 1;

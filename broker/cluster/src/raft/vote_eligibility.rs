@@ -38,8 +38,6 @@ pub(super) struct Voting {
     pub(super) poll: PollResult,
     /// Whether an append has succeeded, so that the leader no longer counts any lost entry.
     pub(super) has_matched: bool,
-    /// Whether this node has forced an election on an older leader.
-    pub(super) has_forced_election: bool,
     /// Why the node has stopped in order to restart.
     pub(super) restart: Option<String>,
 }

@@ -8,7 +8,6 @@ use std::collections::BTreeMap;
 use std::sync::Mutex;
 use std::time::Duration;
 
-use broker_core::cluster_state::Feature;
 use broker_core::state::{LiveAudience, LiveMessage, Operation, ReplicatedState, WillOperation};
 use broker_core::types::{Claim, ClientId, Millis, NodeId};
 use futures::future::{join, join_all};
@@ -106,13 +105,12 @@ impl<E: Environment> RaftGroup<E> {
         self.wait_verdicts_applied().await;
         let events = self.session_events();
         let routers = lock(&events.transit.routers).clone();
-        if routers.is_empty() || !self.state().has_feature(Feature::KeptWills) {
+        if routers.is_empty() {
             return;
         }
         let log_index = self.machine.watch_applied().get();
         let members = self.status().members.into_iter().map(|member| member.node);
-        let is_local = self.state().has_feature(Feature::LocalWills);
-        let others = members.filter(|node| is_local && !routers.contains_key(node));
+        let others = members.filter(|node| !routers.contains_key(node));
         let others = join_all(others.map(|node| self.wait_routed_by(node, log_index)));
         let proposers = join_all(routers.keys().map(|node| self.wait_routed_by(*node, log_index)));
         let _ = join(proposers, E::Runtime::timeout(APPLIED_TIMEOUT, others)).await;

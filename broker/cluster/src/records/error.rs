@@ -1,6 +1,6 @@
 //! Errors from reading or editing records.
 
-use broker_core::cluster_state::{Feature, Outcome};
+use broker_core::cluster_state::Outcome;
 use broker_policy::EditError;
 use broker_records::Ownership;
 
@@ -9,17 +9,6 @@ use crate::raft::ProposeError;
 /// A failed read or edit.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum RecordsError {
-    /// A member may not support the command.
-    #[error(
-        "this needs feature level {needed}, and the cluster is at {level}: finish the upgrade of all \
-         brokers, and remove cluster.feature_level_max if it is set"
-    )]
-    FeatureLevel {
-        /// The cluster's level.
-        level: u16,
-        /// The required level.
-        needed: u16,
-    },
     /// A record has another owner.
     #[error(transparent)]
     Owned(Ownership),
@@ -38,19 +27,6 @@ pub enum RecordsError {
     /// The cluster didn't commit or confirm in time.
     #[error(transparent)]
     Propose(#[from] ProposeError),
-}
-
-impl RecordsError {
-    /// Checks that a cluster at this level has a feature.
-    ///
-    /// # Errors
-    /// [`Self::FeatureLevel`].
-    pub fn require_feature(feature: Feature, level: u16) -> Result<(), Self> {
-        feature
-            .is_enabled_at(level)
-            .then_some(())
-            .ok_or(Self::FeatureLevel { level, needed: feature.level() })
-    }
 }
 
 impl From<EditError> for RecordsError {

@@ -11,9 +11,9 @@ mod sync;
 
 use std::sync::Arc;
 
-use broker_core::cluster_state::{Command, EditId, Feature, Outcome, RecordsCommand};
+use broker_core::cluster_state::{Command, EditId, Outcome, RecordsCommand};
 use broker_core::state::DiskUse;
-use broker_policy::{Edit, Policy, Record};
+use broker_policy::{Edit, Policy};
 use broker_records::audit::{AuditEntry, PendingAuditEntry, Trail, TrailChange};
 use broker_records::{Actor, CHANGE_BYTES_MAX, Via, json_bytes};
 use openraft::AsyncRuntime;
@@ -70,12 +70,6 @@ impl<E: Environment> Records<E> {
         Ok(self.current())
     }
 
-    /// Whether the feature level allows edits and the audit trail.
-    #[must_use]
-    pub fn is_writable(&self) -> bool {
-        Feature::OwnedRecords.is_enabled_at(self.feature_level())
-    }
-
     /// Watches the audit trail.
     #[must_use]
     pub fn watch_audit_trail(&self) -> watch::Receiver<Trail> {
@@ -112,8 +106,7 @@ impl<E: Environment> Records<E> {
     /// serving an older policy only if its `partition_policy` allows it, or if it is in contact
     /// with the leader but lagging.
     pub async fn wait_enforced(&self, serial: u64) -> Vec<String> {
-        // Below that level brokers don't agree on serials, and no edit exists to wait for.
-        if self.is_writable() { self.raft.wait_enforced(serial).await } else { Vec::new() }
+        self.raft.wait_enforced(serial).await
     }
 
     async fn edit_as<T>(
@@ -129,7 +122,6 @@ impl<E: Environment> Records<E> {
         'attempt: for _ in 0..ATTEMPTS_MAX {
             let before = self.current();
             let (edit, value) = plan(&before);
-            self.check_features(&edit.upserts)?;
             let (mut after, mut serial) = (before.edited(&edit)?, before.serial());
             self.charge_disk_budget(&author, &before, &after)?;
             for step in after.records().edits_since(before.records(), edit.owner, step_bytes_max) {
@@ -169,20 +161,6 @@ impl<E: Environment> Records<E> {
         fits.then_some(()).ok_or(RecordsError::DiskFull)
     }
 
-    /// A member that cannot decode a replay rule would have to stop at that log entry.
-    fn check_features(&self, upserts: &[Record]) -> Result<(), RecordsError> {
-        if upserts.iter().any(Record::has_emqx_hash) {
-            RecordsError::require_feature(Feature::EmqxHashes, self.feature_level())?;
-        }
-        if upserts.iter().any(Record::needs_level_10) {
-            RecordsError::require_feature(Feature::ConditionalAccess, self.feature_level())?;
-        }
-        match upserts.iter().any(|it| matches!(it, Record::Role(role) if role.has_replay_acl())) {
-            true => RecordsError::require_feature(Feature::ReplayRights, self.feature_level()),
-            false => Ok(()),
-        }
-    }
-
     /// Returns the new serial; `None` on a conflict.
     async fn commit(
         &self,
@@ -190,7 +168,6 @@ impl<E: Environment> Records<E> {
         edit: Option<(u64, Edit)>,
         trail: TrailChange,
     ) -> Result<Option<u64>, RecordsError> {
-        RecordsError::require_feature(Feature::OwnedRecords, self.feature_level())?;
         self.raft.wait_time_known().await?;
         let command = RecordsCommand { id, time_millis: self.raft.now().0, edit, trail };
         let Proposed { outcome, log_index } =
@@ -210,10 +187,6 @@ impl<E: Environment> Records<E> {
         for note in notes {
             crate::records::log(&AuditEntry { number: 0, time_millis, note, erasures: [].into() });
         }
-    }
-
-    fn feature_level(&self) -> u16 {
-        *self.raft.feature_level().borrow()
     }
 
     fn new_id() -> Result<EditId, ProposeError> {

@@ -5,7 +5,6 @@ pub(crate) mod loader;
 use std::future::poll_fn;
 use std::sync::Arc;
 
-use broker_core::cluster_state::Feature;
 use broker_core::feed::FeedError;
 use broker_core::state::streams::{Read, StreamOperation, StreamSpec, StreamStore};
 use broker_core::state::{Operation, OperationOutcome, ReplicatedState};
@@ -42,19 +41,13 @@ impl<E: Environment> Streams<E> {
     /// Writes nothing if it is unchanged. After a change, all brokers use the new set.
     ///
     /// # Errors
-    /// `TooOld`, `Unavailable`, `TooLarge`.
+    /// `Unavailable`, `TooLarge`.
     pub async fn declare(
         &self,
         serial: u64,
         mut streams: Vec<StreamSpec>,
     ) -> Result<(), FeedError> {
         streams.sort_by(|a, b| a.name.cmp(&b.name));
-        if !self.state.has_feature(Feature::ClusterTime) {
-            streams = streams.iter().map(StreamSpec::with_dates_as_ids).collect();
-        }
-        if !self.state.has_feature(Feature::GroupBackoff) {
-            streams.iter_mut().flat_map(|it| &mut it.groups).for_each(|it| it.is_ordered = false);
-        }
         if streams == self.state.declared_streams() {
             return Ok(());
         }
@@ -70,7 +63,7 @@ impl<E: Environment> Streams<E> {
     /// Proposes an operation, and waits until this broker has applied it.
     ///
     /// # Errors
-    /// `TooOld`, `Unavailable`, `TooLarge`.
+    /// `Unavailable`, `TooLarge`.
     pub async fn propose(&self, operation: &Operation<'_>) -> Result<OperationOutcome, FeedError> {
         let proposed = self.commit(operation).await?;
         self.raft.wait_applied(proposed.log_index).await;
@@ -78,9 +71,6 @@ impl<E: Environment> Streams<E> {
     }
 
     async fn commit(&self, operation: &Operation<'_>) -> Result<SessionsProposed, FeedError> {
-        if !self.state.has_feature(Feature::Streams) {
-            return Err(FeedError::TooOld);
-        }
         let mut encoded = Vec::new();
         let _ = operation.encode(&mut encoded);
         let proposed = self.raft.propose_sessions(self.raft.now(), encoded.into()).await;

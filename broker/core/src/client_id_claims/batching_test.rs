@@ -71,7 +71,7 @@ impl Pair {
     fn finish(&mut self) {
         while self.node.report_recipient().is_some() || self.arbiter.has_pending_work() {
             let before = self.arbiter.len();
-            self.node.step(true);
+            self.node.step();
             self.arbiter.step(NOW);
             self.carry();
             assert!(self.arbiter.len().abs_diff(before) <= STEP_CLAIMS_MAX);
@@ -95,7 +95,7 @@ fn a_part_of_a_report_waits_until_the_last_one_is_entered() {
     let mut pair = Pair::holding(FLEET);
     pair.elect(2);
     assert_eq!(pair.arbiter.len(), REPORT_PART_MAX);
-    (0..3).for_each(|_| pair.node.step(true));
+    (0..3).for_each(|_| pair.node.step());
     pair.carry();
     assert_eq!(pair.arbiter.len(), 2 * REPORT_PART_MAX);
     pair.finish();

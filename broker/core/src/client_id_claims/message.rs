@@ -102,8 +102,7 @@ pub enum FromArbiter {
         /// The newer claim.
         claim: Claim,
     },
-    /// Acknowledges a report part and requests the next. Sent only to nodes that support
-    /// [`Feature::PacedReports`](crate::cluster_state::Feature::PacedReports).
+    /// Acknowledges a report part and requests the next.
     Entered {
         /// The arbiter's term.
         term: u64,

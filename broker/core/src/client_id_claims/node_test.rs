@@ -257,7 +257,8 @@ fn long_reports_come_in_parts() {
     }
     claims.take_actions();
     claims.handle_arbiter(Millis(0), LEADER, FromArbiter::AskReport { term: TERM });
-    claims.step(false);
+    claims.handle_arbiter(Millis(0), LEADER, FromArbiter::Entered { term: TERM });
+    claims.step();
     let part = |action: NodeAction<u32>| match action {
         NodeAction::ToArbiter { message: ToArbiter::Report { first, last, held, .. }, .. } => {
             (first, last, held.len())

@@ -5,8 +5,8 @@ use broker_policy::{Edit, PolicyChange, Record, RecordKey, Role, Settings};
 use super::*;
 use crate::cluster_state::testing::{encoded_state, read};
 use crate::cluster_state::{
-    CLUSTER_SECRET_BYTES, ClusterSecret, FEATURE_LEVEL_FIRST, FEATURE_LEVEL_MAX, RecordsCommand,
-    RetainedLimits,
+    CLUSTER_SECRET_BYTES, ClusterSecret, FEATURE_LEVEL_FIRST, FEATURE_LEVEL_FLOOR,
+    FEATURE_LEVEL_MAX, RecordsCommand, RetainedLimits,
 };
 
 fn batch(commands: &[Command]) -> CommandBatch {
@@ -167,12 +167,11 @@ fn the_first_secret_is_kept_and_survives_a_snapshot() {
 }
 
 #[test]
-fn a_snapshot_at_the_first_feature_level_keeps_the_legacy_encoding() {
-    let written = encoded_state(&ClusterState::default());
-    assert_eq!(written[..2], [3, 0], "the version that has no level, and no secret");
-    let mut state = ClusterState::default();
-    state.install(read(written).unwrap());
-    assert_eq!(state.feature_level(), FEATURE_LEVEL_FIRST);
+fn a_state_below_the_floor_rises_in_a_backup_and_has_no_local_snapshot() {
+    let old = ClusterState::default();
+    assert_eq!(copy(&old).feature_level(), FEATURE_LEVEL_FLOOR);
+    assert!(old.snapshot().write_local(&mut Vec::new()).is_err());
+    assert!(newest().snapshot().write_local(&mut Vec::new()).is_ok());
 }
 
 #[test]
@@ -272,13 +271,27 @@ fn nodes_agree_after_a_level_upgrade_whether_started_from_the_log_or_an_old_snap
     let mut replayed = ClusterState::default();
     let change = change(&replayed);
     run(&mut replayed, 5, Command::ApplyPolicy(change));
-    for mut state in [copy(&replayed), replayed] {
+    // Version 3 without a secret, the records, and no messages or sessions.
+    let json = serde_json::to_vec(&Vec::from_iter(replayed.policy().records().records())).unwrap();
+    let old = [&[3, 0][..], &(json.len() as u32).to_le_bytes(), &json, &[0; 8], &empty_sessions()];
+    let mut restored = ClusterState::default();
+    restored.install(read(old.concat().into()).unwrap());
+    for mut state in [restored, replayed] {
         run(&mut state, 8, Command::RaiseFeatureLevel { level: FEATURE_LEVEL_MAX });
         let outcome = run(&mut state, 9, put(1, 8, Owner::Console, sink()));
         assert_eq!(outcome, Outcome::RecordsApplied { serial: 9 });
         let held = state.policy().records().ownership(&RecordKey::settings());
         assert_eq!(held.unwrap().owner, Owner::Operator);
     }
+}
+
+/// The sessions of an empty state in version 3: its bookkeeping, and four counts.
+fn empty_sessions() -> Vec<u8> {
+    let mut current = Vec::new();
+    let sink = &mut crate::message_store::Sink::new(&mut current);
+    ClusterState::default().snapshot().replicated().write(sink).unwrap();
+    let length = u32::from_le_bytes(current[..4].try_into().unwrap()) as usize;
+    [&current[..4 + length], &[0; 32]].concat()
 }
 
 /// Logs hold these bytes, so they must stay readable.

@@ -8,7 +8,7 @@ use std::io;
 
 use broker_policy::digest::digest_of;
 
-use super::{Feature, StateSnapshot};
+use super::StateSnapshot;
 use crate::message_store::Sink;
 
 #[derive(Default)]
@@ -45,20 +45,16 @@ impl StateSnapshot {
     /// `out` fails.
     pub fn write_canonical(&self, out: &mut dyn io::Write) -> io::Result<()> {
         let (sink, policy) = (&mut Sink::canonical(out), &self.records.policy);
-        let serial =
-            Feature::OwnedRecords.is_enabled_at(self.feature_level).then(|| policy.serial());
-        sink.put_part(&(self.feature_level, serial))?;
+        sink.put_part(&(self.feature_level, Some(policy.serial())))?;
         sink.put_list(policy.records().records(), |_, record| digest_of(record))?;
-        if Feature::StateChecksums.is_enabled_at(self.feature_level) {
-            // Origins may differ, because snapshots below feature level 4 dropped them.
-            sink.put_list(policy.records().labels(), |_, label| label.owner())?;
-            let records = &self.records;
-            sink.put_part(&(&records.audit_trail, &records.applied, &records.calendar))?;
-        }
+        // Origins may differ, because snapshots below feature level 4 dropped them.
+        sink.put_list(policy.records().labels(), |_, label| label.owner())?;
+        let records = &self.records;
+        sink.put_part(&(&records.audit_trail, &records.applied, &records.calendar))?;
         for item in self.retained.iter() {
             sink.put_part(&(&*item.topic, &*item.message))?;
         }
-        self.sessions.write(sink, self.feature_level)
+        self.sessions.write(sink)
     }
 }
 

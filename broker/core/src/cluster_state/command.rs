@@ -52,7 +52,7 @@ pub enum Command {
     /// Set or clear a topic's retained message.
     Retain(RetainedChange),
     /// Delete a topic's retained message silently, as expiry does: not even new subscribers are
-    /// notified. Requires [`Feature::SingleRemovals`](super::Feature::SingleRemovals).
+    /// notified.
     DeleteRetained(Box<str>),
     /// Drop retained messages that have expired by `now`, in order of expiry.
     ExpireRetained {
@@ -65,7 +65,7 @@ pub enum Command {
     Checksum,
     /// Change durable sessions.
     Sessions(SessionBatch),
-    /// Record the time. Requires [`Feature::ClusterTime`](super::Feature::ClusterTime).
+    /// Record the time.
     MarkTime(TimeMark),
     /// Mark missing entries. Written only while there is one voter, since feature level 9.
     LogGap(LogGap),

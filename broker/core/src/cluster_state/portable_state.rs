@@ -6,7 +6,7 @@ use std::sync::Arc;
 use broker_policy::Policy;
 
 use super::retained_store::Item;
-use super::{Feature, StateSnapshot};
+use super::{FEATURE_LEVEL_FLOOR, StateSnapshot};
 use crate::message_store::MessageLost;
 use crate::router::Message;
 use crate::sorted_list::Sorted;
@@ -44,20 +44,19 @@ impl StateSnapshot {
     /// Builds a state to bootstrap a cluster. `policy` must admit the sessions' users, or its next
     /// change removes the sessions. The cluster sets its secret and raises the feature level.
     #[must_use]
-    pub fn from_plain(policy: Policy, state: &PlainState) -> Self {
+    pub fn from_plain(mut policy: Policy, state: &PlainState) -> Self {
         let mut retained = Sorted::default();
         for (topic, message) in &state.retained {
             retained.push(Item { topic: Arc::clone(topic), message: Arc::clone(message) });
         }
-        // Without its owner, the operator would remove a record such as a ban.
-        let has_owners = policy.records().records().count() > policy.declared().records().count();
-        let feature = if has_owners { Feature::OwnedRecords } else { Feature::StreamedSnapshots };
+        // Serial 0 stands for the empty policy of a new cluster.
+        policy.set_serial(1);
         Self {
             records: policy.into(),
             retained,
             sessions: ReplicatedSnapshot::from_plain(&state.sessions),
             secret: None,
-            feature_level: feature.level(),
+            feature_level: FEATURE_LEVEL_FLOOR,
         }
     }
 

@@ -114,19 +114,18 @@ impl RetainedStore {
         items.map(|item| Arc::clone(&item.message)).collect()
     }
 
-    /// Whether the limits would let this message be retained. Below feature level 10, nobody is charged.
+    /// Whether the limits would let this message be retained.
     #[must_use]
     pub fn has_capacity(
         &self,
         message: &RetainedMessage,
         limits: RetainedLimits,
-        charged: Option<(Author<'_>, &Quotas)>,
+        by: Author<'_>,
+        quotas: &Quotas,
     ) -> bool {
-        let owned = charged
-            .iter()
-            .fold(message.clone(), |it, (by, _)| it.owned_by(Owner::of(by.client_id, by.username)));
+        let owned = message.clone().owned_by(Owner::of(by.client_id, by.username));
         let item = Item { topic: message.topic().into(), message: Arc::new(owned) };
-        self.read().check_capacity(&item, limits, charged.map(|it| it.1)).is_ok()
+        self.read().check_capacity(&item, limits, Some(quotas)).is_ok()
     }
 
     /// What a team's clients have retained.

@@ -3,8 +3,8 @@
 //! Layout, little endian: `[u8 version][u16 feature level][u8 number of secrets, 0 or 1][secret]
 //! [u32 length][policy records as JSON][u64 messages]`, then per message `[u32 length][topic and
 //! message as postcard]`, then the durable sessions in their own layout. Version 3 has no feature
-//! level and a different session layout; it is written at level 1, where members may support no
-//! other. Version 2 had no secret or delayed messages, and version 1 no sessions.
+//! level and a different session layout; it was written at level 1. Version 2 had no
+//! secret or delayed messages, and version 1 no sessions.
 //!
 //! From feature level 4, `[u32 length][owners, serial and audit trail as JSON]` follows the
 //! records.
@@ -21,7 +21,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::apply::ClusterState;
-use super::feature_level::{FEATURE_LEVEL_FIRST, FEATURE_LEVEL_MAX, Feature};
+use super::feature_level::{FEATURE_LEVEL_FIRST, FEATURE_LEVEL_FLOOR, FEATURE_LEVEL_MAX, Feature};
 use super::records::RecordsState;
 use super::retained_store::{Content, Item, RetainedStore};
 use super::secret::{CLUSTER_SECRET_BYTES, ClusterSecret};
@@ -36,9 +36,6 @@ const VERSION: u8 = 5;
 
 /// The newest version that embeds its messages.
 const WHOLE_VERSION: u8 = 4;
-
-/// The version written at the first feature level.
-const FIRST_LEVEL_VERSION: u8 = 3;
 
 /// A point-in-time copy of the state. Cheap to take; another thread can do the slow writing.
 #[derive(Debug, Clone)]
@@ -141,7 +138,7 @@ impl StateSnapshot {
         PreparedState { records, retained, sessions, secret, feature_level }
     }
 
-    /// Writes the state with all its messages.
+    /// Writes the state with all its messages, for a backup. It rises to at least the floor level.
     ///
     /// # Errors
     /// `Write`: `out` fails, or a message can't be read.
@@ -193,49 +190,37 @@ impl StateSnapshot {
         &self.records.policy
     }
 
-    /// Whether [`Self::write_local`] writes links in place of messages.
-    #[must_use]
-    pub const fn has_links(&self) -> bool {
-        Feature::Segments.is_enabled_at(self.feature_level)
-    }
-
     /// Writes a snapshot for the local disk, and returns its message blocks. The caller must
     /// persist the blocks before dropping this snapshot, or the links will dangle.
     ///
     /// # Errors
-    /// `out` fails, or a message can't be read.
+    /// `out` fails, or a message can't be read. Also fails below the floor level, because the log
+    /// may continue at that level.
     pub fn write_local(&self, out: &mut dyn io::Write) -> io::Result<Vec<Arc<Block>>> {
-        let mut sink = if self.has_links() { Sink::linking(out) } else { Sink::new(out) };
+        if self.feature_level < FEATURE_LEVEL_FLOOR {
+            return Err(io::Error::other("the feature level must rise before a snapshot"));
+        }
+        let mut sink = Sink::linking(out);
         self.write_to(&mut sink)?;
         Ok(sink.finish())
     }
 
     fn write_to(&self, sink: &mut Sink<'_>) -> io::Result<()> {
         sink.repairs.clone_from(&self.sessions.streams.repairs);
-        let is_first_level = !Feature::StreamedSnapshots.is_enabled_at(self.feature_level);
-        if is_first_level {
-            sink.put(&[FIRST_LEVEL_VERSION])?;
-        } else {
-            sink.put(&[if sink.has_links() { VERSION } else { WHOLE_VERSION }])?;
-            sink.put(&self.feature_level.to_le_bytes())?;
-        }
+        sink.put(&[if sink.has_links() { VERSION } else { WHOLE_VERSION }])?;
+        sink.put(&self.feature_level.max(FEATURE_LEVEL_FLOOR).to_le_bytes())?;
         sink.put(&[u8::from(self.secret.is_some())])?;
         if let Some(secret) = &self.secret {
             sink.put(secret.as_bytes())?;
         }
         write_json(sink, &Vec::from_iter(self.records.policy.records().records()))?;
-        if Feature::OwnedRecords.is_enabled_at(self.feature_level) {
-            write_json(sink, &self.records.section())?;
-        }
+        write_json(sink, &self.records.section())?;
         let messages = self.retained.len() as u64;
         sink.put(&messages.to_le_bytes())?;
         for item in self.retained.iter() {
             sink.put_part(&(&*item.topic, &*item.message))?;
         }
-        match is_first_level {
-            true => self.sessions.write_legacy(sink),
-            false => self.sessions.write(sink, self.feature_level),
-        }
+        self.sessions.write(sink)
     }
 
     /// Reads the output of [`StateSnapshot::write`]. Queued messages stay in the file.

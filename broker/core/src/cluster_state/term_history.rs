@@ -37,7 +37,7 @@ impl ClusterState {
 
     /// Records the first entry of a term.
     pub fn start_term(&mut self, term: u64, index: u64) {
-        if Feature::StateChecksums.is_enabled_at(self.feature_level()) {
+        if Feature::TermHistory.is_enabled_at(self.feature_level()) {
             let terms = &mut self.records.terms;
             terms.push(TermStart { term, index, crc: None });
             terms.drain(..terms.len().saturating_sub(TERMS_MAX));

@@ -85,8 +85,6 @@ pub(super) mod of_caller {
         "this user sent too many idempotency keys in the last ten minutes: try again later";
     pub(crate) const TAKES_NO_KEY: &str =
         "$delayed and $CONTROL topics do not support Idempotency-Key: omit the header";
-    pub(crate) const NEEDS_UPGRADE: &str =
-        "idempotency keys need feature level 8: try again when all brokers are upgraded";
 
     pub(crate) const fn listener_reason(code: ReasonCode) -> &'static str {
         match code {

@@ -11,7 +11,7 @@ use super::durable::DiskSpace;
 use super::publish::expiry;
 use super::{Effect, Engine};
 use crate::budget::Owner;
-use crate::cluster_state::{Feature, RetainedJournal};
+use crate::cluster_state::RetainedJournal;
 use crate::codec::packet::Publish;
 use crate::connection::slot_of;
 use crate::engine::losses::Lost;
@@ -74,13 +74,11 @@ impl Proposals<'_> {
         publish: &Publish<'_>,
         author: Option<Author<'_>>,
     ) -> Option<Message> {
-        let is_named = self.config.retained.check_source && self.durable.supports_authors();
         let message = Message::new(publish, Millis::NEVER).ok()?;
-        let has_owners = self.durable.store().is_some_and(|it| it.has_feature(Feature::Reserves));
         Some(match author {
-            Some(_) if is_named => message.with_author(author),
-            Some(it) if has_owners => message.owned_by(Owner::of(it.client_id, it.username)),
-            _ => message,
+            Some(_) if self.config.retained.check_source => message.with_author(author),
+            Some(it) => message.owned_by(Owner::of(it.client_id, it.username)),
+            None => message,
         })
     }
 

@@ -35,8 +35,8 @@ impl Pair {
     fn new() -> Self {
         let mut pair = Self { a: exchange(0), b: exchange(0), updates: Vec::new(), confirmed: 0 };
         pair.change(1, &(0..COUNT).map(added).collect::<Vec<_>>());
-        pair.a.on_link_up(B, true);
-        pair.b.on_link_up(A, true);
+        pair.a.on_link_up(B);
+        pair.b.on_link_up(A);
         pair
     }
 
@@ -117,7 +117,7 @@ fn a_snapshot_continues_when_the_acknowledgement_link_comes_up_late() {
     pair.b.on_link_down(A);
     pair.settle();
     assert!(!pair.b.has_all_filters(A));
-    pair.b.on_link_up(A, true);
+    pair.b.on_link_up(A);
     pair.settle();
     assert!(pair.b.has_all_filters(A));
 }
@@ -192,7 +192,7 @@ fn a_peer_that_returns_during_the_sweep_keeps_only_the_filters_it_advertises_aga
     pair.b.handle_timeout(Millis(GRACE_MILLIS));
     pair.a = exchange(100);
     pair.change(1, &[added(0), added(COUNT - 1)]);
-    pair.a.on_link_up(B, true);
+    pair.a.on_link_up(B);
     pair.settle();
     assert_eq!(pair.b.table().filter_count(), 2);
     assert!(pair.forwards(0) && pair.forwards(COUNT - 1));
@@ -227,7 +227,7 @@ fn the_groups_of_a_returning_peer_reach_the_workers_in_slices_and_before_its_nex
     pair.b.on_link_down(A);
     pair.answer();
     pair.updates.clear();
-    pair.b.on_link_up(A, true);
+    pair.b.on_link_up(A);
     pair.change(3, &[]);
     for slices in 2..=COUNT / SLICE {
         pair.round();

@@ -25,7 +25,7 @@ fn exchange(workers: u8) -> InterestGossip {
 /// An exchange of one worker whose peer has acknowledged the empty snapshot.
 fn linked() -> InterestGossip {
     let mut exchange = exchange(1);
-    assert!(exchange.on_link_up(PEER, true));
+    assert!(exchange.on_link_up(PEER));
     exchange.take_actions();
     exchange.handle(PEER, InterestMessage::Acknowledge { epoch: 1, seq: 0 });
     assert_eq!(exchange.take_actions(), []);
@@ -72,7 +72,7 @@ fn a_change_waits_for_the_peer_and_a_second_holder_of_the_filter_for_the_same() 
 #[test]
 fn a_filter_another_worker_holds_is_not_advertised_again_but_awaits_its_ack() {
     let mut exchange = exchange(2);
-    assert!(exchange.on_link_up(PEER, true));
+    assert!(exchange.on_link_up(PEER));
     exchange.take_actions();
     exchange.on_changed(Millis(0), WorkerIndex(0), InterestSeq(1), &[added("a")]);
     exchange.on_applied(WorkerIndex(1), 1);
@@ -89,7 +89,7 @@ fn a_filter_another_worker_holds_is_not_advertised_again_but_awaits_its_ack() {
 #[test]
 fn a_filter_is_withdrawn_when_its_last_worker_drops_it() {
     let mut exchange = exchange(2);
-    assert!(exchange.on_link_up(PEER, true));
+    assert!(exchange.on_link_up(PEER));
     for worker in [0, 1] {
         exchange.on_changed(Millis(0), WorkerIndex(worker), InterestSeq(1), &[added("a")]);
     }
@@ -131,7 +131,7 @@ fn a_silent_peer_is_awaited_for_a_second_and_then_skipped_until_it_catches_up() 
 fn acknowledgements_from_an_earlier_link_are_ignored() {
     let mut exchange = linked();
     exchange.on_link_down(PEER);
-    assert!(exchange.on_link_up(PEER, true));
+    assert!(exchange.on_link_up(PEER));
     exchange.on_changed(Millis(0), WorkerIndex(0), InterestSeq(1), &[added("a")]);
     exchange.take_actions();
     exchange.handle(PEER, InterestMessage::Acknowledge { epoch: 1, seq: 9 });
@@ -222,11 +222,11 @@ fn a_lost_peer_stays_routed_for_the_grace_period_and_its_number_is_then_reused()
     assert_eq!(exchange.take_actions(), [cleared]);
 
     let other = NodeId(8);
-    assert!(exchange.on_link_up(other, true));
+    assert!(exchange.on_link_up(other));
     let second = Destination::new(FIRST_PEER + 1).unwrap();
     assert_eq!(exchange.node(second), Some(other), "a worker may still mean the old peer");
     exchange.on_applied(WorkerIndex(0), 2);
-    assert!(exchange.on_link_up(NodeId(9), true));
+    assert!(exchange.on_link_up(NodeId(9)));
     assert_eq!(exchange.node(peer), Some(NodeId(9)));
 }
 
@@ -237,18 +237,26 @@ fn large_sets_travel_in_parts() {
         (0..40u32).map(|n| added(&format!("{n}/{}", "x".repeat(30_000)))).collect();
     exchange.on_changed(Millis(0), WorkerIndex(0), InterestSeq(1), &filters);
     exchange.take_actions();
-    assert!(exchange.on_link_up(PEER, false));
-    while exchange.has_pending_work() {
+    assert!(exchange.on_link_up(PEER));
+    let (mut peer, mut parts) = (InterestGossip::new(1, FIRST_PEER, 0, 1), 0);
+    assert!(peer.on_link_up(NodeId(1)));
+    while peer.filters(NodeId(1)).count() < 40 {
+        let sent = exchange.take_actions();
+        assert!(!sent.is_empty(), "the transfer has stalled");
+        for action in sent {
+            if let InterestAction::ToPeer { message, .. } = action {
+                parts += 1;
+                peer.handle(NodeId(1), message);
+            }
+        }
+        for action in peer.take_actions() {
+            if let InterestAction::ToPeer { message, .. } = action {
+                exchange.handle(PEER, message);
+            }
+        }
         exchange.step(|_| true);
     }
-    let mut peer = InterestGossip::new(1, FIRST_PEER, 0, 1);
-    let actions = exchange.take_actions();
-    assert!(actions.len() > 2, "{} parts", actions.len());
-    for action in actions {
-        let InterestAction::ToPeer { message, .. } = action else { panic!("{action:?}") };
-        peer.handle(NodeId(1), message);
-    }
-    assert_eq!(peer.filters(NodeId(1)).count(), 40);
+    assert!(parts > 2, "{parts} parts");
 }
 
 fn shared(connected: u32) -> InterestChange {
@@ -259,7 +267,7 @@ fn shared(connected: u32) -> InterestChange {
 #[test]
 fn peers_get_total_member_counts_and_workers_get_per_worker_counts() {
     let mut exchange = exchange(2);
-    assert!(exchange.on_link_up(PEER, true));
+    assert!(exchange.on_link_up(PEER));
     exchange.take_actions();
     let mut reported = Vec::new();
     for (seq, worker, connected) in [(1, 0, 2), (1, 1, 1), (2, 0, 0)] {
@@ -314,7 +322,7 @@ fn a_peer_that_cannot_be_reached_has_no_members_until_it_can() {
     let changes = vec![shared(2), added("b")];
     exchange.handle(PEER, InterestMessage::Delta { epoch, seq: 1, changes });
     assert_eq!(of_peer(&mut exchange), [RemoteInterest::Added(peer, Arc::from("b"))]);
-    assert!(exchange.on_link_up(PEER, true));
+    assert!(exchange.on_link_up(PEER));
     assert_eq!(of_peer(&mut exchange), [shared(2).to_remote(peer, Some(PEER))]);
 }
 

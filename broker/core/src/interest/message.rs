@@ -48,8 +48,7 @@ pub enum InterestMessage {
         /// The receiver's epoch.
         epoch: u64,
     },
-    /// Acknowledges snapshot parts. Like `CaughtUp`, sent only to peers that support
-    /// [`Feature::PacedFilters`](crate::cluster_state::Feature::PacedFilters).
+    /// Acknowledges snapshot parts.
     Taken {
         /// The receiver's epoch.
         epoch: u64,

@@ -55,8 +55,7 @@ struct Peer {
     acknowledged: Option<u64>,
     /// Whether confirmations wait for it.
     is_awaited: bool,
-    /// Whether the peer acknowledges each snapshot part.
-    is_paced: bool,
+    is_linked: bool,
     /// Present until the snapshot and its buffered changes are sent.
     snapshot_sender: Option<SnapshotSender>,
 }
@@ -126,10 +125,15 @@ impl Outbound {
     }
 
     /// Registers a connected peer, and returns the first snapshot part.
-    pub(super) fn on_link_up(&mut self, node: NodeId, is_paced: bool) -> Vec<InterestMessage> {
+    pub(super) fn on_link_up(&mut self, node: NodeId) -> Vec<InterestMessage> {
         let is_awaited = self.peers.get(&node).is_none_or(|peer| peer.is_awaited);
-        let peer =
-            Peer { epoch: 0, acknowledged: None, is_awaited, is_paced, snapshot_sender: None };
+        let peer = Peer {
+            epoch: 0,
+            acknowledged: None,
+            is_awaited,
+            is_linked: true,
+            snapshot_sender: None,
+        };
         self.peers.insert(node, peer);
         self.start_snapshot(node)
     }
@@ -139,7 +143,8 @@ impl Outbound {
         if let Some(peer) = self.peers.get_mut(&node) {
             self.last_epoch += 1;
             (peer.epoch, peer.acknowledged) = (self.last_epoch, None);
-            peer.snapshot_sender = Some(SnapshotSender::new(peer.epoch, self.seq, peer.is_paced));
+            peer.snapshot_sender =
+                peer.is_linked.then(|| SnapshotSender::new(peer.epoch, self.seq));
         }
         self.next_batch(node)
     }
@@ -175,15 +180,15 @@ impl Outbound {
         }
     }
 
-    /// Whether the peer is reachable and supports [`InterestMessage::Taken`].
-    pub(super) fn is_paced(&self, node: NodeId) -> bool {
-        self.peers.get(&node).is_some_and(|peer| peer.is_paced)
+    /// Whether the peer is reachable .
+    pub(super) fn is_linked(&self, node: NodeId) -> bool {
+        self.peers.get(&node).is_some_and(|peer| peer.is_linked)
     }
 
     /// Handles a lost link. A peer that `is_awaited` delays confirmations as before.
     pub(super) fn on_link_down(&mut self, node: NodeId, is_awaited: bool) {
         match self.peers.get_mut(&node).filter(|_| is_awaited) {
-            Some(peer) => (peer.is_paced, peer.snapshot_sender) = (false, None),
+            Some(peer) => (peer.is_linked, peer.snapshot_sender) = (false, None),
             None => drop(self.peers.remove(&node)),
         }
     }

@@ -35,22 +35,21 @@ pub(super) struct SnapshotSender {
     groups: Option<Cursor>,
     filters: Option<Cursor>,
     sent: u64,
-    /// Acknowledged parts; `None` if the peer's version does not acknowledge them.
-    acked_parts: Option<u64>,
+    acked_parts: u64,
     /// Changes since the first part, with their numbers.
     waiting: VecDeque<(u64, Vec<InterestChange>)>,
     waiting_bytes: usize,
 }
 
 impl SnapshotSender {
-    pub(super) fn new(epoch: u64, seq: u64, is_paced: bool) -> Self {
+    pub(super) fn new(epoch: u64, seq: u64) -> Self {
         Self {
             epoch,
             seq,
             groups: Some(Bound::Unbounded),
             filters: Some(Bound::Unbounded),
             sent: 0,
-            acked_parts: is_paced.then_some(0),
+            acked_parts: 0,
             waiting: VecDeque::new(),
             waiting_bytes: 0,
         }
@@ -64,15 +63,12 @@ impl SnapshotSender {
     }
 
     pub(super) fn on_parts_acked(&mut self, parts: u64) {
-        self.acked_parts = self.acked_parts.map(|taken| taken.max(parts));
+        self.acked_parts = self.acked_parts.max(parts);
     }
 
     /// Whether the peer is ready for more.
     pub(super) fn can_send_more(&self) -> bool {
-        self.filters.is_none()
-            || self
-                .acked_parts
-                .is_none_or(|taken| self.sent.saturating_sub(taken) < PARTS_IN_FLIGHT_MAX)
+        self.filters.is_none() || self.sent.saturating_sub(self.acked_parts) < PARTS_IN_FLIGHT_MAX
     }
 
     pub(super) fn is_done(&self) -> bool {
@@ -81,7 +77,7 @@ impl SnapshotSender {
 
     /// Whether the peer forwards everything until it is told that it has caught up.
     pub(super) const fn peer_awaits_end(&self) -> bool {
-        self.sent > 1 && self.acked_parts.is_some()
+        self.sent > 1
     }
 
     /// The next part, or after the last one the next changes: about `slice` filters.

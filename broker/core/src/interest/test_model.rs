@@ -11,8 +11,6 @@ use crate::types::{Millis, NodeId};
 pub(super) const NODES: u64 = 3;
 pub(super) const WORKERS: u8 = 2;
 pub(super) const FILTERS: usize = 4;
-/// A node of an older version, which does not acknowledge snapshot parts.
-const OLD: NodeId = NodeId(2);
 const FIRST_PEER: u8 = 32;
 
 /// The level of interest in a filter.
@@ -159,11 +157,6 @@ impl World {
         for action in self.node(id).gossip.take_actions() {
             match action {
                 InterestAction::ToPeer { node, message } => {
-                    let is_new = matches!(
-                        message,
-                        InterestMessage::Taken { .. } | InterestMessage::CaughtUp { .. }
-                    );
-                    assert!(!is_new || node != OLD, "it can't read {message:?}");
                     if !self.broken.contains(&link(id, node)) {
                         self.wires.entry((id, node)).or_default().push_back(message);
                     }
@@ -311,7 +304,7 @@ impl World {
             return;
         }
         for (a, b) in [(a, b), (b, a)] {
-            assert!(self.node(a).gossip.on_link_up(b, a != OLD && b != OLD));
+            assert!(self.node(a).gossip.on_link_up(b));
             self.collect_actions(a);
         }
     }

@@ -112,7 +112,7 @@ pub enum HandoverItem {
 pub struct RetainedProgress {
     /// Unfinished searches: the filter, and the last topic visited.
     pub(crate) searches: Vec<(Arc<str>, Option<Box<str>>)>,
-    /// Always empty. Brokers below feature level 10 expect these fields.
+    /// Always empty. The format of feature level 10 has these fields.
     pub(crate) unused_filters: Vec<Arc<str>>,
     pub(crate) unused_values: (u64, Vec<(Box<str>, u64)>),
 }

@@ -20,8 +20,7 @@ pub struct ApplyContext<'a> {
     pub policy: &'a Policy,
     /// Sets or clears a retained message. Returns false if the store is full.
     pub retain: &'a mut dyn FnMut(RetainedChange) -> bool,
-    /// Whether a message is its topic's current retained message; `None` without
-    /// [`Feature::CurrentRetainedOnly`].
+    /// Whether a message is its topic's current retained message; `None` at feature level 1.
     pub is_retained: Option<&'a dyn Fn(&Message) -> bool>,
 }
 

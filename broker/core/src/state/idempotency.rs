@@ -37,7 +37,7 @@ pub struct IdempotencyKey {
 }
 
 impl IdempotencyKey {
-    /// Commits a message without deduplication. Requires `Feature::ConfirmedPublishes`.
+    /// Commits a message without deduplication.
     pub(crate) const NONE: Self = Self { user: 0, id: [0; 2], message: 0 };
 }
 

@@ -42,7 +42,7 @@ pub enum Pick {
     Sticky,
     /// The next member connected to this node, if any.
     Near(NodeId),
-    /// The offline member at this position, if there is one. Requires [`Feature::WorkQueues`].
+    /// The offline member at this position, if there is one.
     Offline(u32),
 }
 
@@ -107,8 +107,8 @@ pub struct AttachForm<'a> {
 /// A change to the replicated state. Persisted: never change a variant, and only append new ones.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub enum Operation<'a> {
-    /// Resumes or creates a session, and attaches it to a connection. Used without
-    /// [`Feature::Claims`]; see `AttachClaimed`.
+    /// Resumes or creates a session, and attaches it to a connection. Only in stored logs; see
+    /// `AttachClaimed`.
     Attach(#[serde(borrow)] AttachForm<'a>),
     /// Detaches a session from its closed connection.
     Detach {
@@ -122,7 +122,7 @@ pub enum Operation<'a> {
         /// A Session Expiry Interval that came with DISCONNECT.
         expiry_seconds: Option<u32>,
     },
-    /// Discards a session. Used without [`Feature::Claims`]; see `DiscardClaimed`.
+    /// Discards a session, whichever connection has claimed it.
     Discard {
         /// The session's client ID.
         client_id: &'a str,
@@ -250,7 +250,7 @@ pub enum Operation<'a> {
     /// Stores a QoS 1 or 2 message for later publication.
     Delay(#[serde(borrow)] DelayForm<'a>),
     /// Like `PublishShared`, from a broker whose view of sessions may be stale. Delivers to every
-    /// matching session and every group not in `served`. Requires [`Feature::PublishAnywhere`].
+    /// matching session and every group not in `served`.
     PublishAnywhere {
         /// The durable session that publishes it; `None` for others.
         #[serde(borrow)]
@@ -264,7 +264,7 @@ pub enum Operation<'a> {
         /// The message.
         message: MessageForm<'a>,
     },
-    /// Like `Attach`, but ignored if the session has a newer claim. Requires [`Feature::Claims`].
+    /// Like `Attach`, but ignored if the session has a newer claim.
     AttachClaimed {
         /// The claim.
         claim: Claim,
@@ -272,7 +272,7 @@ pub enum Operation<'a> {
         #[serde(borrow)]
         attach: AttachForm<'a>,
     },
-    /// Like `Discard`, but ignored if the session has a newer claim. Requires [`Feature::Claims`].
+    /// Like `Discard`, but ignored if the session has a newer claim.
     DiscardClaimed {
         /// The claim.
         claim: Claim,
@@ -295,20 +295,18 @@ pub enum Operation<'a> {
         /// The numbers of the messages.
         seqs: Vec<u64>,
     },
-    /// A feed operation. Requires [`Feature::Feeds`].
+    /// A feed operation.
     Feed(#[serde(borrow)] FeedOperation<'a>),
-    /// As `PublishShared` or `PublishAnywhere`, and for the matching feeds. With [`Feature::Feeds`].
+    /// As `PublishShared` or `PublishAnywhere`, and for the matching feeds.
     PublishStamped(#[serde(borrow)] StampedForm<'a>),
     /// Deletes an offline client's subscription. The outcome is `Stale` if it does not exist.
-    /// Requires [`Feature::SingleRemovals`].
     DeleteSubscription {
         /// The session's client ID.
         client_id: &'a str,
         /// The whole Topic Filter.
         filter: &'a str,
     },
-    /// Deletes a delayed message. The outcome is `Stale` if it does not exist. Requires
-    /// [`Feature::SingleRemovals`].
+    /// Deletes a delayed message. The outcome is `Stale` if it does not exist.
     DeleteDelayed {
         /// When it is due.
         due_at: Millis,
@@ -316,7 +314,7 @@ pub enum Operation<'a> {
         number: u64,
     },
     /// Applies the validation result of a will or delayed message. The outcome is `Stale` if it is
-    /// no longer pending. Requires [`Feature::Verdicts`].
+    /// no longer pending.
     Validated {
         /// The number from [`super::Unvalidated`].
         number: u64,
@@ -326,28 +324,28 @@ pub enum Operation<'a> {
         #[serde(borrow)]
         others: Vec<MessageForm<'a>>,
     },
-    /// An operation on the wills of in-memory sessions. Requires [`Feature::KeptWills`].
+    /// An operation on the wills of in-memory sessions.
     Will(#[serde(borrow)] super::WillOperation<'a>),
-    /// Publishes to all subscribers unless the key is known. Requires [`Feature::IdempotencyKeys`].
+    /// Publishes to all subscribers unless the key is known.
     PublishKeyed(#[serde(borrow)] super::KeyedForm<'a>),
-    /// A stream operation. Requires [`Feature::Streams`].
+    /// A stream operation.
     Stream(#[serde(borrow)] crate::state::streams::StreamOperation<'a>),
-    /// An operation on stream readers or consumer groups. Requires [`Feature::Streams`].
+    /// An operation on stream readers or consumer groups.
     Reading(#[serde(borrow)] super::ConsumerOperation<'a>),
-    /// An operation on orphans. Requires [`Feature::Orphans`].
+    /// An operation on orphans.
     Orphan(#[serde(borrow)] super::OrphanOperation<'a>),
-    /// Removes an offline session's expired messages. Requires [`Feature::QueueExpiry`].
+    /// Removes an offline session's expired messages.
     DropExpired {
         /// The session's client ID.
         client_id: &'a str,
     },
-    /// Moves a group's messages from one member to others. Requires [`Feature::WorkQueues`].
+    /// Moves a group's messages from one member to others.
     Reassign(#[serde(borrow)] super::ReassignForm<'a>),
     /// Like `PublishStamped`, but feeds get the message only if it can be retained. For publishers
-    /// that learn of a rejection. Requires [`Feature::RefusingQueues`].
+    /// that learn of a rejection.
     PublishIfRetained(#[serde(borrow)] StampedForm<'a>),
     /// Like `PublishShared`, for a message that is already acknowledged. It is never refused, and
-    /// may exceed a session's limits. Requires [`Feature::WorkQueues`].
+    /// may exceed a session's limits.
     PublishAccepted {
         /// Shards with matching sessions, as bits.
         shards: u16,
@@ -357,14 +355,14 @@ pub enum Operation<'a> {
         /// The message.
         message: MessageForm<'a>,
     },
-    /// Carries a rate limit over to the client's next connection. Requires [`Feature::QuotaDebts`].
+    /// Carries a rate limit over to the client's next connection.
     QuotaDebt {
         /// The client ID.
         client_id: &'a str,
         /// When the limit has refilled.
         until: Millis,
     },
-    /// Publishes an engine's will or delayed message once it is validated. Requires [`Feature::HookRetries`].
+    /// Publishes an engine's will or delayed message once it is validated.
     PublishDue {
         /// The publisher's client ID.
         client_id: &'a str,
@@ -373,8 +371,7 @@ pub enum Operation<'a> {
         /// The message.
         message: MessageForm<'a>,
     },
-    /// Moves messages that count as sent, but were not, to the end of their queue. Requires
-    /// [`Feature::WorkQueues`].
+    /// Moves messages that count as sent, but were not, to the end of their queue.
     Requeue {
         /// The session.
         #[serde(borrow)]
@@ -382,7 +379,7 @@ pub enum Operation<'a> {
         /// Their sequence numbers.
         seqs: Vec<u64>,
     },
-    /// An operation on the device registry. Requires [`Feature::DeviceRegistry`].
+    /// An operation on the device registry.
     Devices(super::DeviceOperation),
 }
 

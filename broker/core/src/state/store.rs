@@ -16,7 +16,7 @@ use super::sessions::subscription_index::Place;
 use super::streams::StreamStore;
 use super::{SessionKey, SessionLimits, SessionStore, WillStore, shard_of};
 use crate::budget::{Budget, Load};
-use crate::cluster_state::{FEATURE_LEVEL_FIRST, Feature};
+use crate::cluster_state::{FEATURE_LEVEL_FIRST, FEATURE_LEVEL_FLOOR, Feature};
 use crate::message_store::{Cache, MessageStore};
 use crate::session::Since;
 use crate::time::ClusterTime;
@@ -190,9 +190,14 @@ impl ReplicatedState {
     }
 
     /// Whether the feature is enabled, as of the last applied entry.
-    #[must_use]
-    pub fn has_feature(&self, feature: Feature) -> bool {
+    pub(super) fn has_feature(&self, feature: Feature) -> bool {
         feature.is_enabled_at(self.feature_level.load(Ordering::Relaxed))
+    }
+
+    /// Whether the feature level is high enough to propose entries, take snapshots and serve clients.
+    #[must_use]
+    pub fn has_reached_floor(&self) -> bool {
+        self.feature_level.load(Ordering::Relaxed) >= FEATURE_LEVEL_FLOOR
     }
 
     /// The limits adjusted for the cluster's feature level.
@@ -209,7 +214,7 @@ impl ReplicatedState {
         // Only a new cluster skips all earlier levels.
         let is_new = self.feature_level.load(Ordering::Relaxed) <= FEATURE_LEVEL_FIRST;
         if is_new && Feature::DeviceRegistry.is_enabled_at(level) {
-            self.devices.enable_by_default();
+            self.devices.mark_as_default();
         }
         self.set_feature_level(level);
     }
@@ -288,16 +293,6 @@ impl ReplicatedState {
     pub(crate) fn has_queue_capacity(&self, limit: Load, bytes: u64) -> bool {
         let budget = Budget { used: self.queue_use_with(Load::one(bytes)), limit };
         budget.is_within_limit() || self.has_feature(Feature::Reserves) && !budget.is_exhausted()
-    }
-
-    /// The limits for a new batch: what all brokers understand, and this broker's measurement.
-    #[must_use]
-    pub fn limits_to_propose(&self, limits: SessionLimits) -> SessionLimits {
-        let payload_bytes = self.has_feature(Feature::Reserves).then(|| self.queued_bytes());
-        match self.has_feature(Feature::RefusingQueues) {
-            true => SessionLimits { payload_bytes, ..limits },
-            false => SessionLimits { refuses: false, strategy: Default::default(), ..limits },
-        }
     }
 
     pub(super) fn publish_totals(&self, control: &Bookkeeping) {

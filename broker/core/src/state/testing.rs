@@ -92,7 +92,7 @@ impl Machine {
         }
         let (seq, start) = (self.seq, self.start);
         let origin = BatchOrigin { node: NodeId(7), start, seq, settled: seq };
-        let payload_bytes = self.store.limits_to_propose(self.limits).payload_bytes;
+        let payload_bytes = self.store.has_reached_floor().then(|| self.store.queued_bytes());
         let limits = SessionLimits { payload_bytes, ..self.limits };
         let teams = self.store.team_uses();
         SessionBatch { origin, now: self.now, limits, teams, operations: encoded.into() }
@@ -196,7 +196,7 @@ impl Machine {
 
     pub(super) fn encoded(&self) -> Vec<u8> {
         let mut out = Vec::new();
-        self.store.snapshot().write(&mut Sink::new(&mut out), FEATURE_LEVEL_MAX).unwrap();
+        self.store.snapshot().write(&mut Sink::new(&mut out)).unwrap();
         out
     }
 
@@ -205,7 +205,7 @@ impl Machine {
         self.restore_from(self.encoded(), Source::default());
         let mut linked = Vec::new();
         let mut sink = Sink::linking(&mut linked);
-        self.store.snapshot().write(&mut sink, FEATURE_LEVEL_MAX).unwrap();
+        self.store.snapshot().write(&mut sink).unwrap();
         let blocks = sink.finish();
         self.restore_from(linked, Source::linked(&blocks));
     }

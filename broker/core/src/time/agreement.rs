@@ -93,8 +93,8 @@ pub struct Round<'a> {
     pub is_leader: bool,
     /// Whether any stored data may expire. Only read while the time is unknown.
     pub has_deadlines: bool,
-    /// `None` below the feature level of cluster time.
-    pub calendar: Option<&'a Calendar>,
+    /// The replicated time marks.
+    pub calendar: &'a Calendar,
 }
 
 /// The result of one decision.
@@ -122,8 +122,7 @@ impl Round<'_> {
         let own = self.as_time(self.system).nearest(self.now);
         let guess = system.map_or(own, |system| system.nearest(own));
         let step = |time, mark| Some(Adjustment { time, is_step: true, mark });
-        // During an upgrade, a peer's time may come from its own clock alone.
-        let Some(calendar) = self.calendar else { return step(guess, None) };
+        let calendar = self.calendar;
         if let Some(running) = Interval::agreed(&times, times.len() / 2 + 1) {
             return step(running.nearest(guess), None);
         }
@@ -143,11 +142,11 @@ impl Round<'_> {
     #[must_use]
     pub fn awaits_time_sync(&self) -> bool {
         let time = unsigned(self.as_time(self.system).low);
-        let is_long = |it: &Calendar| time.since(it.latest) > UNCONFIRMED_GAP_MILLIS_MAX;
         !self.is_known
             && self.has_deadlines
             && self.uptime.is_some_and(|uptime| uptime.millis < TIME_SYNC_MILLIS)
-            && self.calendar.is_some_and(|it| self.has_unconfirmed_gap(it) && is_long(it))
+            && self.has_unconfirmed_gap(self.calendar)
+            && time.since(self.calendar.latest) > UNCONFIRMED_GAP_MILLIS_MAX
     }
 
     /// New and restored states have no mark, and may be of any age.
@@ -212,7 +211,7 @@ impl Round<'_> {
         let every = if self.is_single_broker() { MARK_MILLIS_ALONE } else { MARK_MILLIS };
         let is_stale =
             |last: TimeMark| last.offset != mark.offset || mark.at.since(last.at) >= every;
-        self.calendar.is_some_and(|calendar| calendar.mark.is_none_or(is_stale))
+        self.calendar.mark.is_none_or(is_stale)
     }
 
     /// The cluster time that a system clock implies.
@@ -222,7 +221,7 @@ impl Round<'_> {
     }
 
     fn offset(&self) -> i64 {
-        self.calendar.map_or(0, Calendar::offset)
+        self.calendar.offset()
     }
 
     const fn quorum(&self) -> usize {

@@ -130,7 +130,7 @@ impl World {
             unresponsive: self.brokers.len() - 1 - peers.len(),
             is_leader,
             has_deadlines: true,
-            calendar: Some(&calendar),
+            calendar: &calendar,
         };
         let Some(adjustment) = round.decide() else { return };
         broker.time.adjust(shifted(self.truth, broker.origin), &adjustment);

@@ -2,7 +2,6 @@
 
 use broker_admin_api::{ExtensionTally, IntegrationKind, IntegrationState, IntegrationStatus};
 use broker_cluster::raft::RaftGroup;
-use broker_core::cluster_state::Feature;
 use broker_core::feed::EXTENSION_DEAD_PREFIX;
 use broker_extension::Hook;
 
@@ -17,10 +16,10 @@ impl ActiveExtensions {
         let is_asked = |entry: &&Entry| only.is_none_or(|name| entry.name == name);
         let mut entries: Vec<_> = loaded.entries.iter().filter(is_asked).collect();
         entries.sort_by_key(|it| it.running.as_ref().map(|it| it.extension.setup.spec.order));
-        // Below that feature level, replicated wills and delayed messages are not validated.
-        let enforced =
-            || raft.enforced_serial().filter(|_| raft.state().has_feature(Feature::Verdicts));
-        entries.into_iter().map(|entry| status(entry, enforced(), only.is_some())).collect()
+        entries
+            .into_iter()
+            .map(|entry| status(entry, raft.enforced_serial(), only.is_some()))
+            .collect()
     }
 }
 

@@ -4,8 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use broker_admin_api::IntegrationKind;
-use broker_config::{ActionSpec, BridgeSpec, QueueSpec, RuleSpec, SinkSpec, WhenFull};
-use broker_core::cluster_state::Feature;
+use broker_config::{ActionSpec, BridgeSpec, QueueSpec, RuleSpec, SinkSpec};
 use broker_core::feed::{FeedSpec, Stamp};
 use broker_core::state::streams::StreamSpec;
 use broker_integration_spec::Rule;
@@ -58,21 +57,7 @@ pub(crate) enum Definition {
     Unreadable,
 }
 
-impl Definition {
-    /// A feature that it needs beyond those of its kind, and the setting that needs it.
-    pub(crate) fn required_feature(&self) -> Option<(Feature, &'static str)> {
-        let queue = match self {
-            Self::Rule(rule) => rule.spec.queue,
-            Self::Bridge(bridge) => bridge.queue,
-            Self::Stream(stream) if stream.groups.iter().any(|group| group.is_ordered) => {
-                return Some((Feature::GroupBackoff, "an ordered group"));
-            }
-            _ => return None,
-        };
-        (queue.when_full == WhenFull::Refuse)
-            .then_some((Feature::RefusingQueues, "whenFull: Refuse"))
-    }
-}
+impl Definition {}
 
 /// A rule, with those of its targets that exist.
 #[derive(Debug, Clone, PartialEq, Eq)]

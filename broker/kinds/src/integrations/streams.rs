@@ -133,7 +133,6 @@ pub(super) fn resume_position(store: &StreamStore, place: &FeedPosition) -> Opti
 /// Formats the error for streams, because its default text refers to rules and bridges.
 pub(super) fn describe_error(error: FeedError) -> String {
     match error {
-        FeedError::TooOld => "streams need feature level 8: upgrade all brokers".to_owned(),
         FeedError::TooLarge => {
             "the combined stream definitions are too large: remove some topics".to_owned()
         }

@@ -159,21 +159,9 @@ impl Supervisor {
         let feeds = self.declare_feeds().await;
         self.is_declared = streams.is_ok() && feeds.is_ok();
         for unit in self.units.values_mut().filter(|unit| !unit.is_declared) {
-            let state = self.shared.env.raft.state();
-            if let Some((feature, setting)) = unit.planned.definition.required_feature()
-                && !state.has_feature(feature)
-            {
-                unit.health.set_failed(format!(
-                    "{setting} needs feature level {}: upgrade all brokers",
-                    feature.level()
-                ));
-                self.is_declared = false;
-                continue;
-            }
             match (&unit.planned.definition, &streams, feeds) {
                 (Definition::Stream(spec), Ok(in_effect), _) => {
-                    unit.is_declared =
-                        in_effect.contains(spec) || in_effect.contains(&spec.with_dates_as_ids());
+                    unit.is_declared = in_effect.contains(spec);
                     if unit.is_declared {
                         unit.health.set_state(IntegrationState::Running);
                     }

@@ -4,7 +4,6 @@ use broker_admin_api::{IntegrationKind, IntegrationState, IntegrationStatus, Que
 use broker_cluster::feeds::Feeds;
 use broker_cluster::raft::RaftGroup;
 use broker_config::FailureAction;
-use broker_core::cluster_state::Feature;
 
 use super::compiled::Entry;
 use super::{ActiveSchemas, flagged_feed};
@@ -23,9 +22,7 @@ impl ActiveSchemas {
         if compiled.entries.is_empty() {
             return Vec::new();
         }
-        // Below that feature level, replicated wills and delayed messages are not validated.
-        let has_verdicts = raft.state().has_feature(Feature::Verdicts);
-        let enforced = raft.enforced_serial().filter(|_| has_verdicts);
+        let enforced = raft.enforced_serial();
         let declared = feeds.specs();
         let queue_of = |feed: &str| queue_status(feeds, &declared, feed);
         let status = |entry: &Entry| {

@@ -1,6 +1,6 @@
 //! Marks a single-use token as spent across the cluster. IO: one commit.
 
-use broker_cluster::records::{Records, RecordsError};
+use broker_cluster::records::Records;
 use broker_policy::{Edit, Policy, Record};
 use broker_records::{Actor, Kind as _, Owner, Via};
 use broker_revocation::SpentToken;
@@ -8,9 +8,6 @@ use broker_revocation::SpentToken;
 use super::refusal::Refusal;
 
 const NOT_RECORDED: Refusal = Refusal::Unavailable("the token's use cannot be recorded");
-const LEVEL_TOO_LOW: Refusal = Refusal::Unavailable(
-    "single-use tokens need feature level 4. Finish the upgrade of all brokers",
-);
 
 /// A use of a token that has yet to be committed.
 pub(super) struct TokenUse {
@@ -33,7 +30,6 @@ impl TokenUse {
         };
         match self.records.edit(&Actor::new(Via::Broker, "enrolment"), plan).await {
             Ok(edited) => edited.value,
-            Err(RecordsError::FeatureLevel { .. }) => Err(LEVEL_TOO_LOW),
             Err(_) => Err(NOT_RECORDED),
         }
     }

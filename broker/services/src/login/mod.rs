@@ -17,12 +17,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker_config::{ProviderKind, TokenFrom};
-use broker_core::cluster_state::Feature;
 use broker_logins::{Chain, Identity, ProviderRequest, Reply, User};
 use broker_policy::RefusalReason;
-use broker_policy::external_user::ExternalUser;
-use broker_process::logging::LogRateLimit;
-use tokio::sync::watch;
 
 use broker_cluster::inter_thread::ListenerId;
 use broker_tls::ExternalCertificate;
@@ -39,8 +35,6 @@ pub use topic_acl::TopicChecks;
 #[derive(Default)]
 pub struct Logins {
     providers: Vec<Arc<Provider>>,
-    /// `None` on a stand-alone broker, whose sessions no older broker reads.
-    feature_level: Option<watch::Receiver<u16>>,
 }
 
 impl Logins {
@@ -84,7 +78,6 @@ impl Logins {
         for source in &self.providers {
             let Some(remote) = source.remote_for(listener) else { continue };
             let Some(query) = remote.login_query(&question) else { continue };
-            self.check_provider_level(source)?;
             let password = question.password.as_ref().map(|password| password.as_slice());
             let Reply { result, requested_at } =
                 remote.log_in(&query, password.unwrap_or_default()).await;
@@ -93,9 +86,6 @@ impl Logins {
                 chain.apply_result(result, source.config.continue_on_refusal)
             {
                 let user = user.ok_or(chain.refusal())?;
-                if ExternalUser::parse_if_has_acl(&user.stored_name).is_some() {
-                    self.check_feature_level(Feature::LoginAcls)?;
-                }
                 let login = query.key;
                 let again = remote.look_up_query(&question).unwrap_or(query);
                 let evidence = Evidence::Answer { remote: Arc::clone(remote), login, again };
@@ -108,44 +98,19 @@ impl Logins {
     /// Accepts the holder of a verified certificate.
     ///
     /// # Errors
-    /// The name is invalid, or the cluster does not support external users yet.
+    /// The name is invalid.
     pub fn log_in_by_certificate(
         &self,
         certificate: Box<ExternalCertificate>,
     ) -> Result<Login, RefusalReason> {
         let source =
             self.provider(certificate.provider_name()).ok_or(RefusalReason::UnknownUser)?;
-        self.check_provider_level(source)?;
         let identity =
             Identity { expires_at: certificate.expires_at, ..Identity::named(&*certificate.name) };
         let user = User::new(&source.config, identity, None)
             .map_err(|_| RefusalReason::UnusableIdentity)?;
         source.count_accepted();
         Ok(Login::new(source, user, source.clock.now().0, Evidence::Certificate(certificate)))
-    }
-
-    fn check_provider_level(&self, source: &Provider) -> Result<(), RefusalReason> {
-        self.check_feature_level(match source.service {
-            Some(_) => Feature::HttpAuthorizers,
-            None => Feature::OutsideIdentities,
-        })
-    }
-
-    /// An older broker would end the user's session or ignore its ACL, and the replicas would differ.
-    fn check_feature_level(&self, feature: Feature) -> Result<(), RefusalReason> {
-        static TOO_LOW: LogRateLimit =
-            LogRateLimit::new("more logins needed a higher feature level");
-        if self.feature_level.as_ref().is_none_or(|level| feature.is_enabled_at(*level.borrow())) {
-            return Ok(());
-        }
-        if TOO_LOW.allows_line() {
-            let level = feature.level();
-            tracing::warn!(
-                ?feature,
-                "a login needs feature level {level}: finish the upgrade of all brokers"
-            );
-        }
-        Err(RefusalReason::SourceUnavailable)
     }
 
     /// Looks up a user's stored name without a credential, to explain its permissions. If a

@@ -7,7 +7,6 @@ use broker_config::Config;
 use broker_identity::{Driver, SetupError};
 use ring::rand::{SecureRandom as _, SystemRandom};
 use tokio::runtime::Builder;
-use tokio::sync::watch;
 
 use super::hash_limiter::HashLimiter;
 use super::provider::Provider;
@@ -40,7 +39,6 @@ impl Logins {
         config: &Config,
         clock: Clock,
         passwords: &Arc<PasswordPool>,
-        feature_level: watch::Receiver<u16>,
     ) -> Result<Self, LoginError> {
         let drivers = config.authentication.iter().map(|one| {
             let drivers = || Ok([Driver::new(one)?, Driver::for_authorization(one)?]);
@@ -65,8 +63,7 @@ impl Logins {
                 let remote = remote(Arc::clone(&source), login);
                 Arc::new(Provider::new(source, clock, listeners, remote, service))
             });
-        let feature_level = config.cluster.is_some().then_some(feature_level);
-        Ok(Self { providers: sources.collect(), feature_level })
+        Ok(Self { providers: sources.collect() })
     }
 }
 

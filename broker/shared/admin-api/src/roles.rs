@@ -56,9 +56,6 @@ impl AdminRole {
     /// All roles, the lowest first.
     pub const ALL: [Self; 3] = [Self::Viewer, Self::Operator, Self::Administrator];
 
-    /// The feature level that introduced roles. Older brokers treat all callers as administrators.
-    pub const FEATURE_LEVEL: u32 = 4;
-
     /// The role's name, as in JSON.
     #[must_use]
     pub const fn as_str(self) -> &'static str {

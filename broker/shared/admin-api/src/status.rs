@@ -107,15 +107,6 @@ pub enum BrokerState {
     Unknown,
 }
 
-impl BrokerStatus {
-    /// Whether this broker predates feature levels. Such a broker cannot demote a voter, and does
-    /// not report who requested a drain.
-    #[must_use]
-    pub const fn is_of_first_version(&self) -> bool {
-        self.cluster_feature_level == 0
-    }
-}
-
 impl BrokerState {
     /// The state's name, as in JSON.
     #[must_use]

@@ -14,8 +14,8 @@ const BUDGET_PERCENT: u64 = 10;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(deny_unknown_fields, default)]
 pub struct Devices {
-    /// Whether clients are registered. By default, only in clusters created with version 0.3.0 or
-    /// later, and not in stand-alone brokers, unless an alert is set.
+    /// Whether clients are registered. By default, a cluster registers them, and a stand-alone
+    /// broker does only if an alert is set.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub enabled: Option<bool>,
     /// Maximum entries, which online devices may exceed. 0 (default): as many as fit in 10 % of the

@@ -25,6 +25,3 @@ pub use revoked_keys::KeyId;
 pub use serial::Serial;
 pub use shard::{DECLARED, SHARD_COUNT, Shard};
 pub use spent_token::SpentToken;
-
-/// The feature level from which all brokers enforce the list. Older ones would store and ignore it.
-pub const REVOCATION_LEVEL: u32 = 5;

@@ -132,7 +132,6 @@ impl Site {
         let broker = brokers.remove(0);
         broker.change_policy(&policy(&["pump"]), &permissions(&["pump"]));
         broker.until_enforced(&permissions(&["pump"]).revision().to_string());
-        broker.until_feature_level(4);
         broker.process.listener("secure");
         std::fs::write(dir.path("server.crt"), broker.pki.root_pem()).unwrap();
         let line = broker.process.log("serving enrolment");

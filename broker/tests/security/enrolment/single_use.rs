@@ -18,7 +18,6 @@ fn a_single_use_token_enrols_only_one_of_three_concurrent_devices_on_three_broke
     let brokers = Broker::cluster_with(3, |raw| dir.configure(raw));
     std::fs::write(dir.path("server.crt"), brokers[0].pki.root_pem()).unwrap();
     let address = |broker: &Broker| {
-        broker.until_feature_level(4);
         broker.process.log("serving enrolment")["address"].as_str().unwrap().to_owned()
     };
     let addresses: Vec<String> = brokers.iter().map(address).collect();

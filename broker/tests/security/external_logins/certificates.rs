@@ -12,7 +12,7 @@ use rcgen::{KeyPair, PublicKeyData as _, SanType};
 use rustls::ClientConfig;
 use test_kit::certificates::{ALWAYS, Ca, named};
 
-use super::{broker, end_of, explain, may_publish, permissions, source, until_outside_users};
+use super::{broker, end_of, explain, may_publish, permissions, source};
 use crate::support::broker::Broker;
 use crate::support::client::{Client, connect};
 use crate::support::eventually;
@@ -130,7 +130,6 @@ fn a_ca_is_trusted_only_on_its_listeners() {
             ..raw.listeners[1].clone()
         });
     });
-    until_outside_users(&brokers[0]);
     let device = factory.device(&brokers[0], "d-1");
     assert!(show(&brokers[0], "secure", &device).is_ok());
     assert_eq!(show(&brokers[0], "inner", &device).err(), Some(None));
@@ -144,7 +143,6 @@ fn a_listener_needs_no_ca_of_its_own() {
         raw.authentication = vec![factory.source()];
         raw.tls.as_mut().unwrap().client_ca = None;
     });
-    until_outside_users(&brokers[0]);
     assert!(show(&brokers[0], "secure", &factory.device(&brokers[0], "d-1")).is_ok());
 }
 

@@ -179,15 +179,6 @@ fn a_durable_session_and_its_will_keep_their_user_across_brokers() {
 }
 
 #[test]
-fn a_cluster_below_feature_level_4_refuses_external_users() {
-    let brokers = Broker::cluster_with(1, |raw| {
-        raw.authentication = vec![tokens(TokenFrom::Password)];
-        raw.cluster.as_mut().unwrap().feature_level_max = Some(3);
-    });
-    assert_eq!(code(&brokers[0], "jwt", &token("ann", &[], 600)), 0x88);
-}
-
-#[test]
 fn a_standalone_broker_queries_its_providers() {
     let mut alone =
         Standalone::new(&format!("[[authentication]]\nname = 'staff'\njwt.secret = '{SECRET}'"));

@@ -66,9 +66,7 @@ impl Service {
     }
 
     fn broker(&self, before_acls: bool) -> Broker {
-        let broker = broker([self.provider(before_acls)]);
-        broker.until_feature_level(9);
-        broker
+        broker([self.provider(before_acls)])
     }
 
     fn take(&self) -> Vec<Value> {
@@ -113,7 +111,6 @@ fn a_service_gets_all_common_names_of_a_certificate() {
         raw.listeners[1].authentication = vec![Authentication::Password];
         raw.listeners[1].client_certificates = Some(ClientCertificates::Required);
     });
-    brokers[0].until_feature_level(9);
     let mut params = named("Users", &[], ALWAYS);
     params.distinguished_name.push(DnType::CustomDnType(vec![2, 5, 4, 3]), "ann");
     let leaf = ca.certify(&params, &KeyPair::generate().unwrap());
@@ -218,15 +215,4 @@ fn accept_all_admits_any_name_but_that_of_a_built_in_user() {
     assert!(may_publish(&mut client, "pumps/ann/a") && !may_publish(&mut client, "pumps/bob/a"));
     assert_eq!(code(&broker, "pump", "wrong"), 0x86);
     assert_eq!(Client::plain(broker.process.listener("plain")).connect("nameless", None, b""), 0);
-}
-
-#[test]
-fn a_cluster_below_feature_level_9_refuses_users_that_a_service_must_authorise() {
-    let service = Service::start();
-    let brokers = Broker::cluster_with(1, |raw| {
-        raw.authentication = vec![service.provider(true)];
-        raw.cluster.as_mut().unwrap().feature_level_max = Some(8);
-    });
-    brokers[0].until_feature_level(8);
-    assert_eq!(code(&brokers[0], "ann", "pw"), 0x88);
 }

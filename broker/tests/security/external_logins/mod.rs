@@ -33,13 +33,8 @@ fn cluster(size: usize, sources: &[RawProvider]) -> Vec<Broker> {
     brokers[0].change_policy(&policy(&["pump"]), &permissions(&["pump"]));
     for broker in &brokers {
         broker.until_enforced(&permissions(&["pump"]).revision().to_string());
-        until_outside_users(broker);
     }
     brokers
-}
-
-fn until_outside_users(broker: &Broker) {
-    broker.until_feature_level(4);
 }
 
 fn broker<const N: usize>(sources: [RawProvider; N]) -> Broker {

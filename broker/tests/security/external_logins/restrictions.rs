@@ -9,7 +9,6 @@ use super::chain::{SECRET, service};
 use super::{begin, broker, code, end_of, explain, log_in, may_publish};
 use crate::http::{Curl, check, listener};
 use crate::rules::fixture::Single;
-use crate::support::broker::Broker;
 use crate::support::client::{
     CONNACK, Client, SUBACK, connect_with, delayed_will, publish_qos1, subscribe_to,
 };
@@ -149,7 +148,6 @@ fn accounts() -> (Web, RawProvider) {
 fn a_response_restricts_fresh_and_cached_logins_or_is_refused_with_the_reason() {
     let (_web, source) = accounts();
     let broker = broker([source]);
-    broker.until_feature_level(9);
     for _ in ["fresh", "cached"] {
         let mut ann = log_in(&broker, "ann", "any");
         assert!(may_publish(&mut ann, "granted/ann") && !may_publish(&mut ann, "pumps/ann"));
@@ -173,17 +171,6 @@ fn a_connection_closes_at_expire_at_and_the_next_login_queries_the_service_again
     };
     assert_eq!(end_of(log_in()), 0xA0);
     log_in();
-}
-
-#[test]
-fn a_cluster_below_feature_level_9_refuses_only_logins_with_an_acl() {
-    let (_web, source) = accounts();
-    let brokers = Broker::cluster_with(1, |raw| {
-        raw.authentication = vec![source.clone()];
-        raw.cluster.as_mut().unwrap().feature_level_max = Some(8);
-    });
-    brokers[0].until_feature_level(8);
-    assert_eq!(["ann", "bob"].map(|name| code(&brokers[0], name, "any")), [0x88, 0]);
 }
 
 #[test]

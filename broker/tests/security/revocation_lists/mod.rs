@@ -27,9 +27,7 @@ fn with_source(ca: &Openssl, revocation: &RevocationChecks) -> Broker {
         certificates: Some(certificates),
         ..RawProvider::default()
     };
-    let broker = Broker::cluster_with(1, |raw| raw.authentication = vec![source.clone()]).remove(0);
-    broker.until_feature_level(4);
-    broker
+    Broker::cluster_with(1, |raw| raw.authentication = vec![source.clone()]).remove(0)
 }
 
 fn device(broker: &Broker, ca: &Openssl, name: &str) -> Arc<ClientConfig> {

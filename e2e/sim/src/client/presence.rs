@@ -5,7 +5,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker_core::cluster_state::Feature;
 use broker_core::codec::packet::{Will, WillProperties};
 use broker_core::types::{PacketId, QoS};
 use mqtt_client::Ack;
@@ -61,8 +60,7 @@ async fn come_and_go(cluster: Cluster, number: u64, mut random: Random, numbers:
     let (returns, qos) = (number.is_multiple_of(2), QoS::AtLeastOnce);
     for seq in (2..).step_by(2).take_while(|_| !cluster.is_ending()) {
         sleep(random.millis(1, 60)).await;
-        let keeps = |node: &Arc<Node>| node.raft.state().has_feature(Feature::KeptWills);
-        let Some(node) = cluster.node(random.place(cluster.size())).filter(keeps) else { continue };
+        let Some(node) = cluster.node(random.place(cluster.size())) else { continue };
         let client = format!("sensor-{number}-{}", if returns { 0 } else { seq });
         let (topic, payload) = (&*format!("{PREFIX}{client}"), format!("{}", seq + 1));
         let (payload, properties) = (payload.as_bytes(), WillProperties::default());

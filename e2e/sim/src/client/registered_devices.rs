@@ -6,7 +6,6 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use broker_core::cluster_state::Feature;
 use broker_core::types::QoS;
 use broker_process::poison_free_lock::lock;
 use mqtt_client::Ack;
@@ -53,7 +52,7 @@ pub(crate) fn start(cluster: &Cluster, mut random: Random, numbers: &Numbers) ->
 
 impl Observers {
     /// Waits until all views are true. On timeout, describes a wrong one.
-    pub(crate) async fn rest(&self, cluster: &Cluster) -> Option<String> {
+    pub(crate) async fn rest(&self) -> Option<String> {
         let wrong = |(name, view): &(&str, View)| {
             (0..DEVICES).find_map(|number| {
                 let state = lock(view).get(&*format!("{PREFIX}gadget-{number}")).copied();
@@ -61,8 +60,6 @@ impl Observers {
                     .then(|| format!("presence: {name} has state {state:?} for gadget-{number}"))
             })
         };
-        let nodes = cluster.nodes();
-        nodes.iter().find(|it| it.raft.state().has_feature(Feature::DeviceRegistry))?;
         within(PATIENCE, || self.0.iter().find_map(wrong)).await
     }
 }

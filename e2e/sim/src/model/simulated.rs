@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use broker_core::cluster_state::Feature;
 use bytes::Bytes;
 use openraft::AsyncRuntime;
 use tokio::sync::mpsc::{self, error::TryRecvError};
@@ -77,9 +76,6 @@ pub(super) fn check(script: &Script, seed: u64) -> Result<(), String> {
         liveness::serving(&cluster).await.map_or(Ok(()), Err)?;
         policy::establish(&cluster).await;
         let nodes = cluster.nodes();
-        while !nodes.iter().all(|node| node.raft.state().has_feature(Feature::WorkQueues)) {
-            sleep(Duration::from_millis(100)).await;
-        }
         let workers = nodes.iter().flat_map(|node| node.workers.clone()).collect();
         super::compare(Simulated { workers, connections: BTreeMap::new() }, script, seed).await
     })

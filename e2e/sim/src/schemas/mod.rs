@@ -10,7 +10,6 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use broker_cluster::feeds::Feeds;
-use broker_core::cluster_state::Feature;
 use broker_core::codec::packet::{Publish, PublishProperties};
 use broker_core::feed::{Publication, PublishOutcome, Stamp};
 use broker_core::hooks::{HookEvent, HookResult};
@@ -159,9 +158,6 @@ pub(crate) async fn start(
     mut random: Random,
     numbers: &Numbers,
 ) -> Result<Ledger, String> {
-    let is_old = |node: &Arc<Node>| !node.raft.state().has_feature(Feature::Verdicts);
-    let level = || cluster.nodes().iter().any(is_old).then(|| "the feature level".to_owned());
-    within(PATIENCE, level).await.map_or(Ok(()), Err)?;
     commit(cluster, &put(STEADY, STEADY_DIVISOR, Some(DIVERTED))).await;
     let (history, extension) = (cluster.history.clone(), cluster.extension.clone());
     let ledger = Ledger { history, extension, state: Arc::default() };

@@ -185,15 +185,14 @@ async fn rotate(ctl: &Ctl, up: &LocalUp, mut awake: Device) -> Result<()> {
 }
 
 #[test]
-fn a_rotation_waits_for_the_feature_level_and_ends_at_its_deadline() -> Result<()> {
+fn a_rotation_ends_at_its_deadline() -> Result<()> {
     let dir = tempfile::tempdir()?;
     let (_, manifests) = onboard(&dir)?;
     std::fs::remove_file(manifests.join("acl.yaml"))?;
     let (cluster, users) = (manifests.join("cluster.yaml"), manifests.join("users.yaml"));
     let [spec, text] = [&cluster, &users].map(std::fs::read_to_string);
     let (spec, text) = (spec?.replace(r#""replicas":3"#, r#""replicas":1"#), text?);
-    let cap = r#""brokerConfig":{"cluster":{"feature_level_max":9}},"replicas""#;
-    std::fs::write(&cluster, spec.replace(r#""replicas""#, cap))?;
+    std::fs::write(&cluster, spec)?;
     let up = ready_in(dir.path(), &manifests)?;
     let rotate_until = |time: Timestamp| {
         let field = format!("spec: {{passwordRotation: {{revision: 1, overlapUntil: '{time}'}}, ");
@@ -210,10 +209,6 @@ fn a_rotation_waits_for_the_feature_level_and_ends_at_its_deadline() -> Result<(
     tokio::runtime::Runtime::new()?.block_on(async {
         let old = up.password("pump-1")?;
         rotate_until("2100-01-01T00:00:00Z".parse()?)?;
-        status_has("requires feature level 10: upgrade", true).await?;
-        ensure!(up.password("pump-1")? == old);
-        connect(&up, 0, "early", &old).await?;
-        std::fs::write(&cluster, spec)?;
         status_has("also valid until 2100-01-01T00:00:00Z", true).await?;
         let new = up.password("pump-1")?;
         let mut moved =

@@ -50,8 +50,8 @@ pub struct Listener {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 2))]
     pub authentication: Option<Vec<AuthenticationMethod>>,
-    /// Whether client certificates are requested; default: optional with TLS. In a cluster that
-    /// was created with 0.4.0 or later, a wss listener requests them only if `authentication` has x509.
+    /// Whether client certificates are requested; default: optional with TLS. A wss listener
+    /// requests them only if `authentication` has x509, because browsers would fail to connect.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub client_certificates: Option<ClientCertificates>,
     /// Maximum plaintext bytes in an outgoing TLS record; default: 16384. Clients can negotiate
@@ -135,10 +135,10 @@ impl Listener {
     /// Returns the configured or default client certificate mode.
     #[must_use]
     pub fn client_certificates(&self) -> ClientCertificates {
-        let wants_x509 = self
-            .authentication
-            .as_ref()
-            .is_none_or(|methods| methods.contains(&AuthenticationMethod::X509));
+        let wants_x509 =
+            self.authentication.as_ref().map_or(self.protocol != Protocol::Wss, |methods| {
+                methods.contains(&AuthenticationMethod::X509)
+            });
         match self.client_certificates {
             Some(client_certificates) => client_certificates,
             None if self.protocol.is_tls() && wants_x509 => ClientCertificates::Optional,

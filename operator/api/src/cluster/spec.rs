@@ -116,7 +116,7 @@ pub struct MqttClusterSpec {
     #[serde(default)]
     pub image: Image,
     /// The broker container's requests and limits. Unspecified `cpu` and `memory` default to
-    /// requests of 100m and 256Mi, unless an operator before 0.2.0 created the cluster.
+    /// requests of 100m and 256Mi.
     #[serde(default)]
     pub resources: Resources,
     /// The brokers' volumes.

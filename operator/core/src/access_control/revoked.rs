@@ -1,12 +1,11 @@
 //! Compiles `spec.tls.revocation` into a record, and tracks the brokers' revocation list. Pure.
 
-use broker_admin_api::{BrokerState, BrokerStatus};
+use broker_admin_api::BrokerState;
 use broker_policy::{Record, RecordKey};
-use broker_revocation::{DECLARED, REVOCATION_LEVEL, Reason, Revocation, Shard};
+use broker_revocation::{DECLARED, Reason, Revocation, Shard};
 use operator_api::cluster::{RevocationReason, RevokedCertificate};
 
 use super::BrokerStatuses;
-use crate::cluster::REMOVE_CAP;
 use crate::policy::{CompiledPolicy, Problem, ProblemReason};
 
 /// The prefix of every problem message from this module.
@@ -39,8 +38,6 @@ pub(super) struct Declared {
     wanted: Vec<RevokedCertificate>,
     record: Option<Record>,
     problems: Vec<Problem>,
-    /// Whether the brokers support revocation; `None` until they report their feature level.
-    pub(super) is_supported: Option<bool>,
 }
 
 impl Declared {
@@ -67,36 +64,11 @@ impl Declared {
         true
     }
 
-    /// The feature level that the list needs, unless it is empty.
-    pub(super) fn required_level(&self) -> Option<u32> {
-        self.record.is_some().then_some(REVOCATION_LEVEL)
-    }
-
-    /// Records the cluster's feature level. Returns whether the policy may change.
-    pub(super) fn update_feature_level(&mut self, survey: &BrokerStatuses) -> bool {
-        let knows = |status: &BrokerStatus| status.cluster_feature_level >= REVOCATION_LEVEL;
-        let before = self.is_supported;
-        if survey.by_broker.values().any(knows) {
-            self.is_supported = Some(true);
-        } else if survey.leader().is_some() {
-            // A broker that is still joining doesn't know the level.
-            self.is_supported.get_or_insert(false);
-        }
-        self.is_supported != before && !self.wanted.is_empty()
-    }
-
     /// Replaces the record and its problems in a policy.
     pub(super) fn add_to(&self, policy: &mut CompiledPolicy) {
         policy.problems.retain(|problem| !problem.message.starts_with(FIELD));
         policy.problems.extend(self.problems.iter().cloned());
-        let mut record = self.record.clone();
-        if self.is_supported == Some(false) && record.take().is_some() {
-            let message = format!(
-                "{FIELD} is not enforced: the brokers need feature level {REVOCATION_LEVEL}. Upgrade \
-                 all brokers, and {REMOVE_CAP} if it is set"
-            );
-            policy.problems.push(Problem::new(ProblemReason::BrokersTooOld, message));
-        }
+        let record = self.record.clone();
         let key = RecordKey::of::<Shard>(DECLARED);
         if policy.records.get(&key).map(|present| &**present) == record.as_ref() {
             return;

@@ -7,7 +7,6 @@ use broker_admin_api::RightsRecord;
 use broker_policy::records::{Owner, Ownership};
 use broker_policy::{Record, RecordKey, RecordSet, Revision};
 use jiff::Timestamp;
-use operator_api::acl::RuleAction;
 use operator_api::{MqttAcl, MqttCluster};
 
 use super::revoked::{Declared, ListSource};
@@ -17,16 +16,14 @@ use crate::condition::Obstacle;
 use crate::kinds::{self, Copies, DesiredRecords, ModuleCache, Reports};
 use crate::lenient_decode::unreadable;
 use crate::policy::{
-    CONDITIONS_LEVEL, CompiledPolicy, Compiler, Cutoffs, DATED_CERTIFICATES_LEVEL, EnforcedRecords,
-    OwningCluster, PolicyInput, ProblemReason, Progress, Provenances, REPLAY_LEVEL, Teams,
-    UserCredential, UserInput, has_conditions,
+    CompiledPolicy, Compiler, Cutoffs, EnforcedRecords, OwningCluster, PolicyInput, Progress,
+    Provenances, Teams, UserInput,
 };
 
 /// How long status writes wait for a change to propagate, so that an edit costs one write.
 const FRESH: Duration = Duration::from_secs(2);
 
-/// Bounds the wait before a new cluster's first push, because brokers that were started with a
-/// lower cap are restarted only after it.
+/// Bounds the wait before a new cluster's first push.
 const FIRST_PUSH_WAIT: Duration = Duration::from_secs(15);
 
 /// Whether the last records of users and ACLs are known. After a start only the brokers have them.
@@ -59,8 +56,8 @@ pub struct Driver {
     foreign: BTreeMap<RecordKey, Owner>,
     /// The policy with those records, while there are any.
     with_foreign: Option<CompiledPolicy>,
-    /// Whether the brokers can refuse certificates that are older than their user.
-    supports_cutoffs: bool,
+    /// Whether any broker has responded.
+    has_reached_brokers: bool,
     /// The users that have a certificate cut-off date in `compiled`.
     cutoffs: Cutoffs,
     enforced: EnforcedRecords,
@@ -93,8 +90,8 @@ impl Driver {
             compiled: None,
             foreign: BTreeMap::new(),
             with_foreign: None,
-            supports_cutoffs: false,
-            cutoffs: Cutoffs::Nobody,
+            has_reached_brokers: false,
+            cutoffs: Cutoffs::Everybody,
             enforced: EnforcedRecords::default(),
             sent: None,
             coverage: None,
@@ -120,30 +117,9 @@ impl Driver {
             _ if all.any(|metadata| unreadable(metadata).is_some()) => LastRecords::Needed,
             _ => LastRecords::Unknown,
         };
-        self.cutoffs = Cutoffs::of(cluster, self.supports_cutoffs);
+        self.cutoffs = Cutoffs::of(cluster);
         for input in users.iter_mut().filter(|it| !self.cutoffs.applies_to(it.user)) {
             input.credential = input.credential.clone().without_cutoff();
-        }
-        let replays = |acl: &&MqttAcl| {
-            acl.spec.rules.iter().any(|it| it.actions.contains(&RuleAction::Replay))
-        };
-        let rotates = |it: &UserInput<'_>| matches!(it.credential, UserCredential::Rotating(..));
-        let is_conditional =
-            acls.iter().any(|acl| has_conditions(acl)) || users.iter().any(rotates);
-        let levels = users.iter().map(|it| it.credential.hash_level());
-        let levels = levels.chain([
-            acls.iter().any(replays).then_some(REPLAY_LEVEL),
-            is_conditional.then_some(CONDITIONS_LEVEL),
-        ]);
-        self.compiler.levels =
-            levels.flatten().map(|it| (it, self.integrations.below_level_reason(it))).collect();
-        for user in &mut users {
-            // Such brokers would refuse the whole change, revocations included.
-            if let Some(level) = user.credential.hash_level()
-                && let Some(reason) = self.compiler.levels[&level]
-            {
-                user.credential = UserCredential::HeldBack(reason, level);
-            }
         }
         self.owning_cluster = OwningCluster {
             namespace: cluster.namespace.clone(),
@@ -181,10 +157,10 @@ impl Driver {
         }
     }
 
-    /// Whether the brokers are known to enforce a list of revoked certificates.
+    /// Whether there are brokers to send revoked certificates to.
     #[must_use]
     pub fn can_revoke(&self) -> bool {
-        self.revoked.is_supported == Some(true)
+        self.has_reached_brokers
     }
 
     /// The broker to query for the revocation list, as of the last poll.
@@ -278,44 +254,25 @@ impl Driver {
     pub fn must_compile(&self, cluster: &ValidatedCluster) -> bool {
         self.compiled.is_none()
             || self.last_records == LastRecords::Recalled
-            || self.cutoffs != Cutoffs::of(cluster, self.supports_cutoffs)
+            || self.cutoffs != Cutoffs::of(cluster)
             || self.compiler.has_providers == cluster.authentication.is_empty()
             || self.compiler.has_service_accounts != cluster.token_audience.is_some()
             || self.compiler.teams != self.teams
-            || self.has_level_gating_changed()
     }
 
-    fn has_level_gating_changed(&self) -> bool {
-        let mut levels = self.compiler.levels.iter();
-        levels.any(|(level, why)| self.integrations.below_level_reason(*level) != *why)
-    }
-
-    /// Why no password rotation can start now, if none can.
-    #[must_use]
-    pub fn overlap_obstacle(&self) -> Option<ProblemReason> {
-        self.integrations.unconfirmed_level_reason(CONDITIONS_LEVEL)
-    }
-
-    /// Records the cluster's feature level, which never decreases. Returns `true` if that affects
-    /// certificate cut-off dates, rotations or ACLs: recompile before the next push.
-    pub fn update_feature_level(&mut self, observation: &BrokerStatuses) -> bool {
-        let obstacle = self.overlap_obstacle();
-        let concerns_revoked = self.revoked.update_feature_level(observation);
-        if self.integrations.update_feature_level(observation) || concerns_revoked {
+    /// Records whether the cluster is new, which its first push must know. May change the revision.
+    pub fn observe_leader(&mut self, observation: &BrokerStatuses) {
+        if self.integrations.observe(observation) {
             self.rebuild_desired();
         }
-        let mut levels = observation.by_broker.values().map(|status| status.cluster_feature_level);
-        let is_news =
-            !self.supports_cutoffs && levels.any(|level| level >= DATED_CERTIFICATES_LEVEL);
-        self.supports_cutoffs |= is_news;
-        is_news || self.has_level_gating_changed() || obstacle != self.overlap_obstacle()
     }
 
     /// Records the revisions that the brokers enforce.
     pub fn observe(&mut self, observation: &BrokerStatuses, now: Instant) -> SyncState {
         self.reports = Reports::of(observation);
         self.list_source = ListSource::of(observation);
-        self.integrations.observe(observation);
+        self.has_reached_brokers |= !observation.by_broker.is_empty();
+        self.observe_leader(observation);
         self.empty_since =
             self.empty_since.or(Some(now)).filter(|_| self.integrations.has_empty_leader());
         let Some(compiled) = &self.compiled else { return SyncState::Unknown };
@@ -350,14 +307,12 @@ impl Driver {
         self.behind_since.get_or_insert(now);
     }
 
-    /// Whether a new cluster's first push waits for [`Self::compile_integrations`] or for the feature level.
-    /// Users would otherwise get in before their schemas, streams and revocations, or be
-    /// rejected by a cluster that is ready but lacks their password hashes.
+    /// Whether a new cluster's first push waits for [`Self::compile_integrations`] .
+    /// Users would otherwise get in before their schemas, streams and revocations.
     #[must_use]
     pub fn delays_first_push(&self, now: Instant) -> bool {
-        let levels = self.compiler.levels.keys().copied().chain(self.revoked.required_level());
         self.empty_since.is_none_or(|since| now < since + FIRST_PUSH_WAIT)
-            && self.integrations.is_first_push_incomplete(levels)
+            && self.integrations.is_first_push_incomplete()
     }
 
     /// The records to push; `None` before the first compilation and during backoff.

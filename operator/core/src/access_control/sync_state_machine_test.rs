@@ -6,17 +6,17 @@ use std::time::{Duration, Instant};
 
 use broker_admin_api::{BrokerState, BrokerStatus, Role};
 use broker_policy::{
-    Action, AuthDecision, Credential, Policy, RecordKey, RecordSet, RefusalReason, Revision,
+    AuthDecision, Credential, Policy, RecordKey, RecordSet, RefusalReason, Revision,
 };
 use jiff::Timestamp;
-use operator_api::{MqttAcl, MqttUser};
+use operator_api::MqttUser;
 
 use super::{BrokerStatuses, Driver, FailureKind, PushFailure, Report, RetrySchedule, SyncState};
 use crate::cluster::ValidatedCluster;
 use crate::cluster::fixture::{cluster, validated};
 use crate::kinds::{DesiredRecords, Find, Kind, Object};
 use crate::membership::simulated::SimulatedCluster;
-use crate::policy::{DATED_CERTIFICATES_LEVEL, Problem, REPLAY_LEVEL, UserCredential, UserInput};
+use crate::policy::{Problem, UserCredential, UserInput};
 
 const SECOND: Duration = Duration::from_secs(1);
 const SCHEDULE: RetrySchedule = RetrySchedule {
@@ -236,26 +236,18 @@ fn after_a_restart_unchanged_users_are_enforced_only_if_all_brokers_agree_with_t
 }
 
 #[test]
-fn certificates_are_dated_once_the_brokers_support_it_unless_the_authority_is_external() {
+fn certificates_are_dated_unless_the_authority_is_external() {
     let mut world = World::new();
-    world.driver.update_feature_level(&world.survey);
-    let undated = world.compile(&["old"]);
-    world.broker("b-1").cluster_feature_level = DATED_CERTIFICATES_LEVEL;
-    assert!(world.driver.update_feature_level(&world.survey));
-    assert!(!world.driver.update_feature_level(&world.survey), "it is news once");
-    assert!(world.driver.must_compile(&world.cluster));
-    assert_ne!(world.compile(&["old"]), undated);
+    let dated = world.compile(&["old"]);
     assert!(!world.driver.must_compile(&world.cluster));
     world.cluster.authority_secret = Some("own-ca".into());
     assert!(world.driver.must_compile(&world.cluster));
-    assert_eq!(world.compile(&["old"]), undated);
+    assert_ne!(world.compile(&["old"]), dated);
 }
 
 #[test]
 fn with_an_external_ca_a_teams_certificate_does_not_log_in_as_a_later_user_of_its_name() {
     let mut world = World::new();
-    world.broker("b-1").cluster_feature_level = DATED_CERTIFICATES_LEVEL;
-    world.driver.update_feature_level(&world.survey);
     let spec = "{version: 0.4.0, allowedNamespaces: [{name: weld, topicPrefixes: [weld]}]}";
     world.driver.load_cluster_spec(&cluster(spec));
     world.cluster.authority_secret = Some("own-ca".into());
@@ -291,86 +283,10 @@ fn of_two_leaders_the_one_with_the_higher_term_counts() {
     assert_eq!(world.survey.applied_revision(), Some(revision));
 }
 
-#[test]
-fn replay_waits_for_its_feature_level_and_the_other_actions_do_not() {
-    let spec = "{clusterRef: {name: fleet}, subjects: [{user: old}],
-        rules: [{effect: Allow, actions: [Subscribe, Replay], topics: [a]}]}";
-    let (acl, user) = (MqttAcl::new("past", serde_yaml::from_str(spec).unwrap()), user("old"));
-    let compile = |world: &mut World| {
-        let users = vec![UserInput { user: &user, credential: UserCredential::Certificate }];
-        world.driver.compile(&world.cluster, users, vec![&acl]);
-        let policy = Policy::from(world.driver.records_to_push(world.now).unwrap().clone());
-        let permissions = policy.authorizer(Some("old"), "c");
-        let conditions = world.report().acl_status(&acl, None).unwrap().conditions;
-        let ready = conditions.into_iter().find(|condition| condition.type_ == "Ready").unwrap();
-        (
-            [Action::Subscribe, Action::Replay].map(|action| permissions.allows(action, "a")),
-            ready.reason,
-        )
-    };
-    let mut world = World::new();
-    compile(&mut world);
-    for (known, level, replays, reason) in [
-        (1, 1, false, "BrokersTooOld"),
-        (REPLAY_LEVEL - 1, REPLAY_LEVEL - 1, false, "BrokersTooOld"),
-        (REPLAY_LEVEL, REPLAY_LEVEL - 1, false, "Propagating"),
-        (REPLAY_LEVEL, REPLAY_LEVEL, true, "Propagating"),
-    ] {
-        world.survey.by_broker.values_mut().for_each(|broker| broker.feature_level = known);
-        world.broker("b-1").cluster_feature_level = level;
-        assert!(
-            world.driver.update_feature_level(&world.survey)
-                && world.driver.must_compile(&world.cluster)
-        );
-        assert_eq!(compile(&mut world), ([true, replays], reason.to_owned()));
-        assert!(!world.driver.update_feature_level(&world.survey));
-    }
-}
-
-#[test]
-fn a_foreign_hash_is_held_back_from_brokers_that_would_refuse_the_whole_policy() {
-    assert_held_back_below(4, &format!("$2b$04${}", ".".repeat(53)));
-    assert_held_back_below(9, &format!("$emqx$md5$suffix$${}", "0".repeat(32)));
-}
-
-fn assert_held_back_below(needed: u32, hash: &str) {
-    let (mut world, user) = (World::new(), user("old"));
-    let hash = broker_policy::PasswordHash::parse_any(hash);
-    let credential = UserCredential::Password(hash.unwrap(), None);
-    for (level, has_password, reason) in
-        [(needed - 1, false, "BrokersTooOld"), (needed, true, "Propagating")]
-    {
-        for broker in world.survey.by_broker.values_mut() {
-            (broker.feature_level, broker.cluster_feature_level) = (level, level);
-        }
-        assert!(world.driver.update_feature_level(&world.survey));
-        let users = vec![UserInput { user: &user, credential: credential.clone() }];
-        world.driver.compile(&world.cluster, users, Vec::new());
-        let policy = Policy::from(world.driver.records_to_push(world.now).unwrap().clone());
-        assert_eq!(policy.client("old").unwrap().password.is_some(), has_password);
-        assert_eq!(world.reason("old"), reason);
-    }
-}
-
-fn revocation(world: &mut World) {
-    let tls = "tls: {revocation: {certificates: [{serialNumber: 4f0a4f0a4f0a4f0a}]}}";
-    world.driver.load_cluster_spec(&cluster(&format!("{{version: 0.1.0, {tls}}}")));
-    world.integrate(&[]);
-}
-
 fn schema(world: &mut World) {
     let object = serde_json::json!({"metadata": {"name": "s"}, "spec": {"clusterRef": {"name": "fleet"},
         "topics": ["t"], "versions": [{"version": 1, "jsonSchema": {"type": "object"}}]}});
     world.integrate(&[(Kind::named("MqttSchema").unwrap().parse)(object).unwrap()]);
-}
-
-fn foreign_hash(world: &mut World) {
-    let hash =
-        broker_policy::PasswordHash::parse_any(&format!("$emqx$md5$suffix$${}", "0".repeat(32)));
-    let credential = UserCredential::Password(hash.unwrap(), None);
-    let user = user("old");
-    world.driver.compile(&world.cluster, vec![UserInput { user: &user, credential }], Vec::new());
-    world.integrate(&[]);
 }
 
 impl World {
@@ -383,77 +299,22 @@ impl World {
         self.driver.compile_integrations(self.desired(objects));
     }
 
-    /// Whether the push is held when the brokers support one feature level and run at another.
-    fn is_held_at(&mut self, supported: u32, level: u32) -> bool {
-        for broker in self.survey.by_broker.values_mut() {
-            (broker.feature_level, broker.cluster_feature_level) = (supported, level);
-        }
-        self.driver.update_feature_level(&self.survey);
+    fn is_held(&mut self) -> bool {
         self.observe();
         self.driver.delays_first_push(self.now)
     }
 }
 
 #[test]
-fn a_new_cluster_gets_its_users_only_together_with_its_schemas_and_revocations() {
-    let nothing = |world: &mut World| world.integrate(&[]);
-    let cases: [(fn(&mut World), _); 4] =
-        [(schema, true), (revocation, true), (foreign_hash, true), (nothing, false)];
-    for (declare, restricts) in cases {
-        // Brokers that are too old never reach the level, and a running cluster must not wait.
-        for (is_new, supported, level, waits) in [
-            (true, 9, 1, restricts),
-            (true, 9, 9, false),
-            (true, 1, 1, false),
-            (false, 9, 1, false),
-        ] {
-            let mut world = World::new();
-            declare(&mut world);
-            if is_new {
-                world.enforce(RecordSet::default().revision());
-            }
-            assert_eq!(world.is_held_at(supported, level), waits, "{is_new} {supported} {level}");
-            assert!(
-                !world.driver.delays_first_push(world.now + 15 * SECOND),
-                "the wait is bounded"
-            );
-        }
-    }
-}
-
-#[test]
-fn the_first_push_waits_despite_a_hold_but_not_for_a_level_above_the_cap() {
-    for (fields, waits) in [
-        ("rollout: {holdFeatureLevel: true}", true),
-        ("brokerConfig: {cluster: {feature_level_max: 1}}", false),
-        ("brokerConfig: {cluster: {feature_level_max: 2}}", false),
-        ("brokerConfig: {cluster: {feature_level_max: 9}}", true),
-    ] {
-        let mut world = World::new();
-        world.cluster = validated(&format!("{{version: 0.3.0, {fields}}}"));
-        schema(&mut world);
-        world.enforce(RecordSet::default().revision());
-        assert_eq!(world.is_held_at(9, 1), waits, "{fields}");
-    }
-}
-
-#[test]
-fn the_first_push_waits_for_a_leader_and_for_the_list_of_objects() {
+fn the_first_push_waits_for_the_list_of_objects() {
     let mut world = World::new();
     world.enforce(RecordSet::default().revision());
-    assert!(world.is_held_at(9, 9));
+    assert!(world.is_held());
     let mut unlisted = world.desired(&[]);
     unlisted.keep_unlisted(&["MqttSchema"]);
     world.driver.compile_integrations(unlisted);
-    assert!(world.is_held_at(9, 9), "a failed list may hide a schema");
-    world.integrate(&[]);
-    assert!(!world.is_held_at(9, 9));
-
-    world.driver = Driver::new(SCHEDULE);
-    revocation(&mut world);
-    world.compile(&["old"]);
-    for broker in world.survey.by_broker.values_mut() {
-        broker.raft.role = Role::Follower;
-    }
-    assert!(world.is_held_at(9, 1));
+    assert!(world.is_held(), "a failed list may hide a schema");
+    assert!(!world.driver.delays_first_push(world.now + 15 * SECOND), "the wait is bounded");
+    schema(&mut world);
+    assert!(!world.is_held());
 }

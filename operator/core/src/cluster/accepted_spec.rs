@@ -85,8 +85,6 @@ mod tests {
             trust: build::TrustAnchors::default(),
             accepted: serialize(&cluster(spec), &History::default()),
             existing_volume_size: None,
-            has_default_requests: true,
-            derives_workers: true,
         };
         build::build(&valid, &facts).config_map
     }

@@ -6,8 +6,7 @@ use broker_config::{Config, ProviderKind, Secret, TlsMode};
 
 use super::configuration::{Placement, render};
 use super::fixture::{cluster, facts, validated};
-use super::{ProblemReason, SecretFiles, validate};
-use crate::rollout::History;
+use super::{SecretFiles, validate};
 use crate::user::SecretData;
 
 const SOURCES: &str = "{version: 0.1.0, authentication: [
@@ -87,57 +86,4 @@ fn the_control_api_is_enabled_only_with_an_administrator_or_initial_document() {
 fn a_token_for_prometheus_makes_metrics_require_authentication() {
     let config = config("{version: 0.1.0, monitoring: {tokenSecretRef: {name: t}}}");
     assert!(config.cluster.unwrap().metrics_need_viewer);
-}
-
-#[test]
-fn a_capped_feature_level_leaves_the_configuration_that_old_brokers_read() {
-    let capped = "version: 0.1.0, brokerConfig: {cluster: {feature_level_max: 3}}";
-    let all = format!(
-        "{capped}, monitoring: {{tokenSecretRef: {{name: t}}}},
-        policy: {{dynamicSecurityAdministrators: [{{user: a}}]}}"
-    );
-    let mut new = validated(&SOURCES.replace("version: 0.1.0", &all));
-    let mut old = validated(&format!("{{{capped}}}"));
-    assert_eq!(old.hold_back(&History::default()), None);
-    let problem = new.hold_back(&History::default()).unwrap();
-    assert_eq!(problem.reason, ProblemReason::BrokersTooOld);
-    assert!(problem.message.contains("remove brokerConfig.cluster.feature_level_max"), "{problem}");
-    let placement = Placement::kubernetes(&old);
-    assert_eq!(render(&new, &placement), render(&old, &placement));
-}
-
-#[test]
-fn capping_the_feature_level_after_it_was_raised_removes_no_provider() {
-    let capped = "version: 0.1.0, brokerConfig: {cluster: {feature_level_max: 3}}";
-    let mut raised = validated(&SOURCES.replace("version: 0.1.0", capped));
-    let history: History = serde_json::from_str(r#"{"level": 4}"#).unwrap();
-    assert_eq!(raised.hold_back(&history), None);
-    assert_eq!(raised.authentication.len(), 2);
-}
-
-#[test]
-fn emqx_settings_wait_for_level_9_and_no_later_provider_decides_instead() {
-    let spec = "{version: 0.1.0, authentication: [
-        {name: first, http: {url: 'https://a/'}},
-        {name: gated, GATED},
-        {name: later, http: {url: 'https://b/'}}],
-        brokerConfig: {cluster: {feature_level_max: 8},
-          mqtt: {on_denial: disconnect, emqx_compatibility: true, client_id_bytes_max: 64}}}";
-    let gated = [
-        "httpTemplate: {url: 'https://a/${clientid}'}",
-        "redis: {address: r}, hashScheme: 'md5:none'",
-        "redis: {address: r}, emqxFields: [password]",
-    ];
-    for (gated, (level, providers)) in gated.iter().flat_map(|it| [(it, (8, 1)), (it, (9, 3))]) {
-        let mut cluster = validated(&spec.replace("GATED", gated));
-        let history = serde_json::from_value(serde_json::json!({"level": level})).unwrap();
-        assert_eq!(cluster.hold_back(&history).is_some(), level == 8);
-        let text = render(&cluster, &Placement::kubernetes(&cluster)).unwrap().text;
-        assert_eq!(Config::parse(&text).unwrap().authentication.len(), providers);
-        assert_eq!(
-            ["on_denial", "emqx_compatibility", "client_id_bytes_max"]
-                .map(|key| text.contains(key)),
-            [level == 9; 3]
-        );
-    }
 }

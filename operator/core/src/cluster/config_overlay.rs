@@ -149,21 +149,6 @@ mod tests {
     use crate::cluster::configuration::{Placement, render};
     use crate::cluster::fixture::validated;
 
-    #[test]
-    fn new_settings_reach_only_brokers_that_support_them() {
-        for (level, expected) in [(8, None), (9, Some(60))] {
-            let mut cluster = validated(
-                "{version: 0.3.0, brokerConfig: {cluster: {feature_level_max: 8},
-                  limits: {orphan_retention_seconds: 60}, devices: {enabled: true}}}",
-            );
-            let history = serde_json::from_value(serde_json::json!({"level": level})).unwrap();
-            assert_eq!(cluster.hold_back(&history).is_some(), expected.is_none());
-            let config = crate::cluster::configuration::effective_config(&cluster).unwrap();
-            assert_eq!(config.limits.orphan_retention_seconds, expected);
-            assert_eq!(config.devices.enabled, expected.map(|_| true));
-        }
-    }
-
     /// Why a cluster with this `brokerConfig` is refused.
     fn refused(overlay: &str) -> String {
         let mut cluster = validated("{version: 0.1.0}");

@@ -190,6 +190,13 @@ fn raw_tls(cluster: &ValidatedCluster, placement: &Placement) -> RawTls {
     }
 }
 
+impl ValidatedCluster {
+    /// The brokers don't raise the feature level above this.
+    pub(crate) fn level_cap(&self) -> Option<u32> {
+        effective_config(self)?.cluster?.feature_level_max.map(u32::from)
+    }
+}
+
 fn raw_listener(listener: &api::Listener, placement: &Placement) -> RawListener {
     let port = placement.listener_ports.get(&listener.name).copied();
     let (proxy_protocol, forwarded_header, trusted_proxies) =
@@ -218,7 +225,6 @@ fn raw_listener(listener: &api::Listener, placement: &Placement) -> RawListener 
         certificate_username: Default::default(),
         certificate_identity: None,
         tls_record_bytes_max: listener.tls_record_bytes_max,
-        // Older brokers reject the key, so it is omitted at its default.
         tls_session_tickets: listener.tls_session_tickets.filter(|is_on| !is_on),
         http: ListenerHttp {
             idle_timeout_seconds: listener

@@ -7,22 +7,11 @@ use super::authentication::{from_file, tls};
 use super::configuration::Placement;
 use super::secret_files::{Content, SecretFiles};
 use super::{Platform, Problem, ProblemReason, ValidatedCluster};
-use crate::rollout::{History, is_at_least};
 
 /// The name of its port and its Service.
 pub(super) const CONSOLE: &str = "console";
 /// The default port on Kubernetes.
 const PORT: i32 = 8445;
-/// The feature level required for `[console]`.
-const LEVEL: u32 = 6;
-/// The feature level required for `console.oidc.users`.
-const USERS_LEVEL: u32 = 9;
-
-/// Whether this broker version supports `[console]`. An older one would not start.
-#[must_use]
-pub fn has_console(version: &str) -> bool {
-    is_at_least(version, "0.2.0")
-}
 
 pub(super) fn scheme(spec: &Console) -> &'static str {
     match spec.protocol {
@@ -51,22 +40,6 @@ impl ValidatedCluster {
         let port = self.console_port()?;
         let external = self.external_addresses(&port).into_iter().next();
         Some(format!("{}://{}", scheme(spec), external.unwrap_or(self.listener_address(&port))))
-    }
-
-    /// Removes the parts of `spec.console` that the brokers are too old for.
-    pub(super) fn hold_back_console(&mut self, history: &History) -> Option<Problem> {
-        self.console.as_ref()?;
-        if let Some(problem) = self.too_old(history, LEVEL, &["spec.console"]) {
-            self.console = None;
-            return Some(problem);
-        }
-        self.console.as_ref()?.oidc.as_ref()?.users.as_ref()?;
-        let problem = self.too_old(history, USERS_LEVEL, &["spec.console.oidc.users"])?;
-        let oidc = &mut self.console.as_mut()?.oidc;
-        oidc.as_mut()?.users = None;
-        // Brokers reject an OIDC provider that grants no roles.
-        oidc.take_if(|oidc| oidc.roles == ConsoleRoles::default());
-        Some(problem)
     }
 }
 
@@ -158,26 +131,6 @@ mod tests {
         assert_eq!(table(plain, "[::]:8445"), Some((false, true)));
         assert_eq!(table("{}", "127.0.0.1:8445"), Some((false, false)));
         assert_eq!(table("null", "127.0.0.1:8445"), Some((false, false)));
-        assert_eq!(table("{readOnly: true}", "none, for an older program"), None);
-        assert!(has_console(env!("CARGO_PKG_VERSION")) && !has_console("0.1.0"));
-    }
-
-    #[test]
-    fn individual_users_reach_only_brokers_that_support_them() {
-        let names = |roles: &str, level: u32| {
-            let mut cluster = validated(&format!(
-                "{{version: 0.3.0, brokerConfig: {{cluster: {{feature_level_max: {level}}}}}, \
-                 console: {{externalURL: 'https://a', oidc: {{issuer: 'https://b', clientID: c, \
-                 users: {{operator: [ada]}}, {roles}}}}}}}"
-            ));
-            assert_eq!(cluster.hold_back(&History::default()).is_some(), level < USERS_LEVEL);
-            let text = render(&cluster, &Placement::kubernetes(&cluster)).unwrap().text;
-            let oidc = config::Config::parse(&text).unwrap().console.oidc?;
-            Some([oidc.users.operator, oidc.roles.viewer].concat().join(" "))
-        };
-        assert_eq!(names("", 9).as_deref(), Some("ada"));
-        assert_eq!(names("", 8), None);
-        assert_eq!(names("roles: {viewer: [staff]}", 8).as_deref(), Some("staff"));
     }
 
     #[test]

@@ -11,13 +11,10 @@ use super::configuration::Placement;
 use super::secret_files::{Content, SecretFiles};
 use super::{ClusterNames, Problem, ProblemReason, ValidatedCluster};
 use crate::policy::check_external_group;
-use crate::rollout::History;
 use crate::user::SecretData;
 
 /// The name of the enrolment port, Service and identity provider.
 pub const ENROLMENT: &str = "enrolment";
-/// The feature level required for `[enrolment]`.
-const ENROLMENT_LEVEL: u32 = 5;
 
 impl ClusterNames {
     /// The Secret with the operator-managed enrolment CA.
@@ -44,14 +41,6 @@ impl ValidatedCluster {
     pub fn managed_enrolment_ca(&self) -> Option<String> {
         let spec = self.enrolment.as_ref()?;
         spec.ca_secret_ref.is_none().then(|| self.names.enrolment_ca_secret())
-    }
-
-    /// Removes `spec.enrolment` while the brokers are too old for it.
-    pub(super) fn hold_back_enrolment(&mut self, history: &History) -> Option<Problem> {
-        self.enrolment.as_ref()?;
-        let problem = self.too_old(history, ENROLMENT_LEVEL, &["spec.enrolment"])?;
-        self.enrolment = None;
-        Some(problem)
     }
 }
 

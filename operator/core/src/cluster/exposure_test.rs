@@ -7,7 +7,6 @@ use super::build::{BuildFacts, TrustAnchors, build};
 use super::configuration::{Placement, render};
 use super::fixture::{cluster, facts, validated};
 use super::{ValidatedCluster, routes, validate};
-use crate::rollout::History;
 
 const SPEC: &str = "{version: 0.3.0, serviceAccounts: {},
     listeners: [
@@ -45,17 +44,6 @@ fn every_port_trusts_only_its_own_proxies() {
     assert!(message.starts_with("proxy.trusted of \"ws\": \"10.0.0.0/33\" is not"), "{message}");
 }
 
-#[test]
-fn older_brokers_get_no_key_that_they_would_reject() {
-    let capped = SPEC.replacen('{', "{brokerConfig: {cluster: {feature_level_max: 8}}, ", 1);
-    let mut cluster = validated(&capped);
-    assert!(cluster.hold_back(&History::default()).unwrap().message.contains("need 9 for proxy"));
-    let text = render(&cluster, &Placement::kubernetes(&cluster)).unwrap().text;
-    for key in ["trusted_proxies", "forwarded_header", "proxy_protocol = true", "kubernetes.io"] {
-        assert!(!text.contains(key), "{text}");
-    }
-}
-
 /// The Services of the listeners, enrolment and the console.
 fn services(cluster: &ValidatedCluster) -> Value {
     let facts = BuildFacts {
@@ -64,8 +52,6 @@ fn services(cluster: &ValidatedCluster) -> Value {
         trust: TrustAnchors::default(),
         accepted: String::new(),
         existing_volume_size: None,
-        has_default_requests: true,
-        derives_workers: true,
     };
     json!(build(cluster, &facts).listener_services)
 }
@@ -167,13 +153,16 @@ fn tokens_are_checked_first_and_for_an_audience_that_names_the_cluster() {
 }
 
 #[test]
-fn only_a_new_cluster_stops_requesting_certificates_from_browsers() {
-    const WSS: &str = "{version: 0.4.0, listeners: [{name: web, port: 8084, protocol: wss}]}";
-    for is_bootstrapped in [false, true] {
-        let (mut history, mut validated) = (History::default(), validated(WSS));
-        history.adopt_new_defaults(&cluster(WSS).spec, is_bootstrapped);
-        validated.hold_back(&history);
-        let requested = json!(validated.listeners[0].client_certificates);
-        assert_eq!(requested.is_null(), is_bootstrapped, "{requested}");
+fn a_wss_listener_requests_certificates_from_browsers_only_if_told_to() {
+    for (fields, requested) in [
+        ("", "none"),
+        (", authentication: [password, x509]", "optional"),
+        (", clientCertificates: optional", "optional"),
+    ] {
+        let cluster = validated(&format!(
+            "{{version: 0.5.0, listeners: [{{name: web, port: 8084, protocol: wss{fields}}}]}}"
+        ));
+        let text = render(&cluster, &Placement::kubernetes(&cluster)).unwrap().text;
+        assert!(text.contains(&format!("client_certificates = \"{requested}\"")), "{text}");
     }
 }

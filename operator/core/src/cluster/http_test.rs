@@ -2,10 +2,9 @@
 
 use operator_api::cluster::AuthenticationMethod::Password;
 
+use super::ValidatedCluster;
 use super::configuration::effective_config;
 use super::fixture::validated;
-use super::{ProblemReason, ValidatedCluster};
-use crate::rollout::History;
 use crate::user::credentials::uri;
 
 const WEB: &str = "{name: web, port: 8444, protocol: https}";
@@ -23,19 +22,4 @@ fn an_https_listener_publishes_and_users_are_still_sent_to_mqtt() {
     assert!(!listeners[1].http_publish);
     assert_eq!(uri(&both, Password), "mqtt://fleet-plain.iot.svc:1883");
     assert_eq!(uri(&cluster(&[WEB], ""), Password), "https://fleet-web.iot.svc:8444");
-}
-
-#[test]
-fn an_https_listener_waits_for_new_brokers_and_no_other_inherits_its_provider() {
-    let jwt = "jwt: {sharedSecretRef: {name: key}}";
-    let more = format!(
-        "brokerConfig: {{cluster: {{feature_level_max: 7}}}}, authentication: [{{name: all, {jwt}}},
-        {{name: own, listeners: [web], {jwt}}}, {{name: both, listeners: [web, plain], {jwt}}}]"
-    );
-    let mut held = cluster(&[WEB, PLAIN], &more);
-    assert_eq!(held.hold_back(&History::default()).unwrap().reason, ProblemReason::BrokersTooOld);
-    assert_eq!(Vec::from_iter(held.listeners.iter().map(|one| &*one.name)), ["plain"]);
-    assert_eq!(Vec::from_iter(held.authentication.iter().map(|one| &*one.name)), ["all", "both"]);
-    let raised = serde_json::from_str(r#"{"level": 8}"#).unwrap();
-    assert_eq!(cluster(&[WEB, PLAIN], &more).hold_back(&raised), None);
 }

@@ -32,9 +32,9 @@ pub mod service_accounts;
 mod spec_error;
 pub mod status;
 pub mod storage_class;
+pub mod supported_versions;
 pub mod transient_conditions;
 pub mod validate;
-mod version_gated_fields;
 pub mod workload_faults;
 
 #[cfg(test)]
@@ -56,7 +56,6 @@ mod validate_test;
 
 pub use cluster_id::new_cluster_id;
 pub(crate) use conditions::{BROKER_CANNOT_START, FENCED, HIBERNATED};
-pub use console::has_console;
 pub use enrolment::ENROLMENT;
 pub use names::ClusterNames;
 pub use revocation_checks::RequiredCrl;
@@ -64,4 +63,3 @@ pub use secret_files::{PkiContent, PkiEntry, SecretFiles};
 pub use server_certificates::ServerChain;
 pub use spec_error::{Problem, ProblemReason};
 pub use validate::{ClusterFacts, Platform, ValidatedCluster, for_access_control, validate};
-pub(crate) use version_gated_fields::REMOVE_CAP;

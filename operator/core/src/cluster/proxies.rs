@@ -5,10 +5,6 @@ use operator_api::cluster::Proxy;
 
 use super::{Problem, ProblemReason, ValidatedCluster};
 use crate::enum_conversion::ToConfig;
-use crate::rollout::History;
-
-/// The feature level required for `proxy`.
-const LEVEL: u32 = 9;
 
 /// The broker's keys `proxy_protocol`, `forwarded_header` and `trusted_proxies`.
 pub(super) fn proxy_settings(
@@ -31,14 +27,4 @@ pub(super) fn check(cluster: &ValidatedCluster) -> impl Iterator<Item = Problem>
     })
 }
 
-impl ValidatedCluster {
-    /// Removes every `proxy` while the brokers are too old for it.
-    pub(super) fn hold_back_proxies(&mut self, history: &History) -> Option<Problem> {
-        self.open_ports().iter().find(|port| port.proxy.is_some())?;
-        let problem = self.too_old(history, LEVEL, &["proxy"])?;
-        self.listeners.iter_mut().for_each(|it| it.proxy = None);
-        self.console.iter_mut().for_each(|it| it.proxy = None);
-        self.enrolment.iter_mut().for_each(|it| it.proxy = None);
-        Some(problem)
-    }
-}
+impl ValidatedCluster {}

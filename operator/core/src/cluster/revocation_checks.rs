@@ -5,17 +5,13 @@ use broker_config as config;
 use operator_api::cluster as api;
 use operator_api::cluster::authentication::CertificateSource;
 
+use super::ValidatedCluster;
 use super::authentication::parse_seconds;
 use super::secret_files::{Content, SecretFiles};
 use super::status::REVOCATION_CURRENT;
-use super::{Problem, ProblemReason, ValidatedCluster};
 use crate::certificate_expiry::Place;
 use crate::condition::Finding;
 use crate::enum_conversion::ToConfig;
-use crate::rollout::History;
-
-/// The feature level required for these settings.
-const LEVEL: u32 = 5;
 
 /// The default key of `crlSecretRef`.
 pub(super) const LIST_KEY: &str = "ca.crl";
@@ -59,15 +55,11 @@ fn certificate_providers(cluster: &ValidatedCluster) -> impl Iterator<Item = &Ce
     cluster.authentication.iter().filter_map(|source| source.certificates.as_ref())
 }
 
-fn needs_level(cluster: &ValidatedCluster) -> bool {
+/// Whether the cluster has the condition.
+pub(super) fn is_used(cluster: &ValidatedCluster) -> bool {
     cluster.ocsp_stapling.is_some()
         || certificate_providers(cluster)
             .any(|source| provider_config(source) != config::RevocationChecks::default())
-}
-
-/// Whether the cluster has the condition.
-pub(super) fn is_used(cluster: &ValidatedCluster) -> bool {
-    needs_level(cluster)
         || certificate_providers(cluster).any(|source| source.crl_secret_ref.is_some())
         || cluster.enrolment.as_ref().is_some_and(|spec| spec.factory_crl_secret_ref.is_some())
 }
@@ -89,26 +81,6 @@ impl ValidatedCluster {
             })
         });
         needed.collect()
-    }
-
-    /// Removes these settings while the brokers are too old for them. The identity providers are
-    /// kept, or their devices would be locked out.
-    pub(super) fn hold_back_revocation_checks(&mut self, history: &History) -> Option<Problem> {
-        if !needs_level(self) {
-            return None;
-        }
-        let (level, advice) = self.insufficient_level(history, LEVEL)?;
-        self.ocsp_stapling = None;
-        for source in self.authentication.iter_mut().filter_map(|one| one.certificates.as_mut()) {
-            source.crl_urls.clear();
-            (source.crl_refresh, source.when_stale, source.ocsp) = (None, None, None);
-        }
-        let message = format!(
-            "the brokers have feature level {level}, and need {LEVEL} for crlURLs, whenStale, ocsp \
-             and tls.ocspStapling: {advice}. Until then they fetch no CRL and query no OCSP \
-             responder. The rest of the spec is applied"
-        );
-        Some(Problem::new(ProblemReason::BrokersTooOld, message))
     }
 }
 

@@ -2,10 +2,9 @@
 
 use broker_config::{Config, ProviderKind, WhenStale};
 
+use super::SecretFiles;
 use super::configuration::{Placement, render};
 use super::fixture::{cluster, validated};
-use super::{ProblemReason, SecretFiles};
-use crate::rollout::History;
 
 const PLAIN: &str = "{version: 0.1.0, authentication: [{name: works,
     certificates: {caSecretRef: {name: ca}, crlSecretRef: {name: ca}}}]}";
@@ -59,17 +58,6 @@ fn a_crl_in_a_secret_is_copied_to_the_file_that_the_provider_names() {
     let secret = |_: &str| Some(entries.map(|(key, value)| (key.into(), value.into())).into());
     let copies = SecretFiles::of(&valid).copy(&cluster(PLAIN), [].into(), secret);
     assert_eq!(copies[file.file_name().unwrap().to_str().unwrap()], list);
-}
-
-#[test]
-fn older_brokers_keep_their_provider_and_get_none_of_the_new_keys() {
-    let capped = "version: 0.1.0, brokerConfig: {cluster: {feature_level_max: 4}}";
-    let [mut old, mut new] =
-        [PLAIN, &all()].map(|spec| validated(&spec.replace("version: 0.1.0", capped)));
-    assert_eq!(old.hold_back(&History::default()), None);
-    assert_eq!(new.hold_back(&History::default()).unwrap().reason, ProblemReason::BrokersTooOld);
-    let placement = Placement::kubernetes(&old);
-    assert_eq!(render(&new, &placement), render(&old, &placement));
 }
 
 #[test]

@@ -2,18 +2,12 @@
 
 use broker_config::NamedCertificate;
 use operator_api::MqttCluster;
-use operator_api::cluster::authentication::IdentitySource;
 
 use super::secret_files::{Content, SecretFiles};
-use super::{ClusterFacts, Platform, Problem, ValidatedCluster};
+use super::{ClusterFacts, Platform, ValidatedCluster};
 use crate::cert_manager::cluster as cert_manager;
-use crate::rollout::History;
 use crate::user::SecretData;
 
-/// The feature level required for SNI certificates and pinned keys.
-const OUTSIDE_CERTIFICATES_LEVEL: u32 = 5;
-/// The feature level required for an empty server name.
-const WITHOUT_SNI_LEVEL: u32 = 10;
 const ENTRIES: [&str; 2] = ["tls.crt", "tls.key"];
 
 /// A certificate chain that brokers select by SNI.
@@ -38,41 +32,6 @@ impl ServerChain {
             Some((key.to_owned(), copies.get(file.to_str()?)?.clone()))
         };
         ENTRIES.into_iter().map(copy).collect()
-    }
-}
-
-impl ValidatedCluster {
-    /// As [`Self::hold_back`]. An identity provider with `issuerRef` is removed entirely: without
-    /// that field it would accept every certificate holder.
-    pub(super) fn hold_back_certificates(&mut self, history: &History) -> Option<Problem> {
-        let has_issuer = |source: &IdentitySource| {
-            source.certificates.as_ref().is_some_and(|spec| spec.issuer_ref.is_some())
-        };
-        let fields = [
-            ("spec.tls.serverCertificates", !self.server_chains.is_empty()),
-            ("certificates.issuerRef", self.authentication.iter().any(has_issuer)),
-        ];
-        let used: Vec<&str> = fields.iter().filter(|field| field.1).map(|field| field.0).collect();
-        if used.is_empty() {
-            return None;
-        }
-        let Some(problem) = self.too_old(history, OUTSIDE_CERTIFICATES_LEVEL, &used) else {
-            return self.hold_back_empty_name(history);
-        };
-        self.server_chains.clear();
-        self.authentication.retain(|source| !has_issuer(source));
-        Some(problem)
-    }
-
-    fn hold_back_empty_name(&mut self, history: &History) -> Option<Problem> {
-        self.server_chains.iter().flat_map(|it| &it.server_names).find(|it| it.is_empty())?;
-        let problem =
-            self.too_old(history, WITHOUT_SNI_LEVEL, &["an empty name in serverNames"])?;
-        self.server_chains.retain(|chain| chain.server_names != [""]);
-        for chain in &mut self.server_chains {
-            chain.server_names.retain(|name| !name.is_empty());
-        }
-        Some(problem)
     }
 }
 

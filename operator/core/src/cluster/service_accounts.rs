@@ -4,16 +4,13 @@ use broker_config::{JwtSource, RawProvider, SERVICE_ACCOUNT_PROVIDER};
 use operator_api::MqttCluster;
 
 use super::secret_files::{Content, SecretFiles};
-use super::{Platform, Problem, ValidatedCluster};
-use crate::rollout::History;
+use super::{Platform, ValidatedCluster};
 
 /// The name under which the platform supplies the API server's signing keys, as if it were a Secret.
 /// No real Secret has a slash in its name.
 pub const KEYS_SECRET: &str = "kubernetes.io/service-accounts";
 /// The entry with the JSON Web Key Set.
 pub const KEYS_ENTRY: &str = "jwks.json";
-/// The feature level required for the provider.
-const LEVEL: u32 = 9;
 
 /// The default names the cluster, so that one cluster's brokers cannot use a token with another.
 pub(super) fn audience(cluster: &MqttCluster, platform: &Platform) -> Option<String> {
@@ -41,12 +38,4 @@ pub(super) fn provider(cluster: &ValidatedCluster, files: &mut SecretFiles) -> O
     })
 }
 
-impl ValidatedCluster {
-    /// Disables ServiceAccount logins while the brokers are too old for them.
-    pub(super) fn hold_back_service_accounts(&mut self, history: &History) -> Option<Problem> {
-        self.token_audience.as_ref()?;
-        let problem = self.too_old(history, LEVEL, &["spec.serviceAccounts"])?;
-        self.token_audience = None;
-        Some(problem)
-    }
-}
+impl ValidatedCluster {}

@@ -21,7 +21,7 @@ pub enum ProblemReason {
     CertificateNotIssued,
     /// cert-manager has not issued a certificate yet.
     CertificatePending,
-    /// Some fields wait for an upgrade of the brokers.
+    /// The cluster is older than the previous release.
     BrokersTooOld,
     /// `podTemplate` can't be merged.
     InvalidPodTemplate,
@@ -49,6 +49,7 @@ impl ProblemReason {
                 | Self::Unreadable
                 | Self::VersionSkipRefused
                 | Self::DowngradeRefused
+                | Self::BrokersTooOld
         )
     }
 

@@ -108,8 +108,6 @@ pub struct ValidatedCluster {
     pub authentication: Vec<IdentitySource>,
     /// The audience of ServiceAccount tokens; `None` if pods cannot log in with them.
     pub token_audience: Option<String>,
-    /// Whether a team has a quota.
-    pub has_team_quotas: bool,
     /// The endpoint at which devices get their certificates.
     pub enrolment: Option<operator_api::cluster::Enrolment>,
     /// The console's own port, and its logins.
@@ -279,7 +277,6 @@ fn convert_spec(
         load_balancer_hosts: facts.load_balancer_hosts.clone(),
         authentication: spec.authentication.clone(),
         token_audience: super::service_accounts::audience(cluster, &facts.platform),
-        has_team_quotas: spec.allowed_namespaces.iter().any(|it| it.quota_percent.is_some()),
         enrolment: spec.enrolment.clone(),
         console: spec.console.clone(),
         metrics_token: spec.monitoring.token_secret_ref.clone(),

@@ -8,15 +8,9 @@ use operator_api::admit::is_object_name;
 
 use super::desired::Draft;
 use super::secret_copies::{Copies, referenced_files};
-use super::{
-    DECLARED, DesiredRecords, Kind, ModuleCache, Placeholder, StorageDemand, is_module_record,
-};
+use super::{DesiredRecords, Kind, ModuleCache, Placeholder, StorageDemand, is_module_record};
 use crate::access_control::BrokerStatuses;
-use crate::cluster::REMOVE_CAP;
 use crate::policy::{CompiledPolicy, Editor, Problem, ProblemReason, Remedy};
-
-/// The feature level of the settings that 0.2.0 cannot decode.
-const SETTINGS_LEVEL: u32 = 9;
 
 /// The result of compiling one object.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -59,20 +53,6 @@ impl OtherObjects<'_> {
         self.compiler().wanted.storage_demand
     }
 
-    /// The error for a reference to this record, if the brokers are too old for its kind.
-    pub(super) fn too_old(&self, key: &RecordKey) -> Option<Problem> {
-        self.compiler().too_old(Kind::of_record(key)?)
-    }
-
-    /// Fails if the brokers are too old for `setting`, which needs [`SETTINGS_LEVEL`].
-    pub(super) fn require_level_9(&self, setting: &str) -> Result<(), Problem> {
-        let level = SETTINGS_LEVEL;
-        self.compiler().upgrade_advice(level).map_or(Ok(()), |advice| {
-            let message = format!("{setting} requires feature level {level}: {advice}");
-            Err(Problem::new(ProblemReason::BrokersTooOld, message))
-        })
-    }
-
     fn compiler(&self) -> &Compiler {
         self.was_queried.set(true);
         self.compiler
@@ -111,27 +91,10 @@ impl DesiredRecords {
     }
 }
 
-/// Whether the brokers support a feature level.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Support {
-    /// No broker has responded. Assuming support keeps the revision stable across a restart.
-    Assumed,
-    /// A broker's version does not support it.
-    TooOld,
-    /// All versions support it, but the cluster has not reached the feature level.
-    NotYet,
-    /// Supported. The feature level never decreases.
-    Proven,
-}
-
 /// The declared objects of one cluster.
 #[derive(Debug, Default)]
 pub(crate) struct Compiler {
     wanted: DesiredRecords,
-    /// The highest feature level that the cluster is known to have reached.
-    level_reached: u32,
-    /// The lowest feature level supported by a broker in the last poll.
-    level_lowest: Option<u32>,
     /// The last valid record of each object.
     records: BTreeMap<RecordKey, Record>,
     /// The modules that those records refer to.
@@ -166,48 +129,13 @@ impl Compiler {
         is_news
     }
 
-    /// Records the brokers' feature levels. Returns whether the policy may change.
-    pub(crate) fn update_feature_level(&mut self, observation: &BrokerStatuses) -> bool {
-        let required = || DECLARED.iter().map(|kind| kind.traits.level).chain([SETTINGS_LEVEL]);
-        let supports = |it: &Self| Vec::from_iter(required().map(|level| it.support(level)));
-        let (before, answers) = (supports(self), || observation.by_broker.values());
-        let was_assumed = self.level_lowest.is_none();
-        let levels = answers().map(|one| one.cluster_feature_level);
-        self.level_reached = levels.fold(self.level_reached, u32::max);
-        self.level_lowest = answers().map(|one| one.feature_level).min().or(self.level_lowest);
-        self.observe(observation);
-        if supports(self) == before || self.facts.is_empty() {
-            return self.select_placeholders();
-        }
-        self.compile();
-        if was_assumed {
-            // Such a record was never sent. The next push reads back the active one.
-            let is_too_new = |facts: &Facts| {
-                facts.problem.as_ref().is_some_and(|it| it.reason == ProblemReason::BrokersTooOld)
-            };
-            self.records.retain(|key, _| !self.facts.get(key).is_some_and(is_too_new));
-        }
-        true
-    }
-
-    /// Records whether the cluster is new, which it is until its first push.
-    pub(crate) fn observe(&mut self, observation: &BrokerStatuses) {
+    /// Records whether the cluster is new, which it is until its first push. Returns whether the
+    /// policy may change.
+    pub(crate) fn observe(&mut self, observation: &BrokerStatuses) -> bool {
         if let Some(applied) = observation.applied_revision() {
             self.is_new_cluster = Some(applied == RecordSet::default().revision());
         }
-    }
-
-    /// Why the cluster is below `level`; `None` if it is not, or no broker has responded.
-    pub(crate) fn below_level_reason(&self, level: u32) -> Option<ProblemReason> {
-        let lowest = self.level_lowest.filter(|_| self.level_reached < level)?;
-        let rises = lowest >= level && self.wanted.level_max.is_none_or(|max| max >= level);
-        Some(if rises { ProblemReason::Propagating } else { ProblemReason::BrokersTooOld })
-    }
-
-    /// As [`Self::below_level_reason`], but a level that is not known yet is not reached.
-    pub(crate) fn unconfirmed_level_reason(&self, level: u32) -> Option<ProblemReason> {
-        let reason = self.below_level_reason(level).unwrap_or(ProblemReason::Propagating);
-        (self.level_reached < level).then_some(reason)
+        self.select_placeholders()
     }
 
     /// Whether the leader had no records in the last poll.
@@ -215,27 +143,10 @@ impl Compiler {
         self.is_new_cluster == Some(true)
     }
 
-    /// Whether the cluster may be new, and a push would lack objects that are not listed yet, or
-    /// records that need a level which the cluster is about to reach. `others` are further such levels.
-    pub(crate) fn is_first_push_incomplete(&self, others: impl Iterator<Item = u32>) -> bool {
-        let DesiredRecords { cluster_id, drafts, unlisted, level_max, is_level_held, .. } =
-            &self.wanted;
-        // A hold begins after bootstrap, so the first brokers run without its cap.
-        let cap = level_max.filter(|_| !is_level_held).unwrap_or(u32::MAX);
-        let kinds = drafts.iter().filter_map(|draft| Kind::of_record(&draft.key));
-        let mut levels = kinds.map(|kind| kind.traits.level).chain(others);
-        self.has_empty_leader() && (cluster_id.is_empty() || !unlisted.is_empty())
-            || self.is_new_cluster != Some(false)
-                && levels.any(|level| level <= cap && self.support(level) == Support::NotYet)
-    }
-
-    fn support(&self, level: u32) -> Support {
-        match self.level_lowest {
-            _ if self.level_reached >= level => Support::Proven,
-            None => Support::Assumed,
-            Some(lowest) if lowest < level => Support::TooOld,
-            Some(_) => Support::NotYet,
-        }
+    /// Whether the cluster is new, and a push would lack objects that are not listed yet.
+    pub(crate) fn is_first_push_incomplete(&self) -> bool {
+        self.has_empty_leader()
+            && (self.wanted.cluster_id.is_empty() || !self.wanted.unlisted.is_empty())
     }
 
     /// Loads records read back from the brokers. Those of invalid objects stay in the policy.
@@ -245,7 +156,6 @@ impl Compiler {
         for record in running.into_iter().filter(|record| record.validate().is_ok()) {
             let key = record.key();
             let Some(Kind { traits, .. }) = Kind::of_record(&key) else { continue };
-            self.level_reached = self.level_reached.max(traits.level);
             if Placeholder::is_placeholder(&record) {
                 self.placeholder_keys.insert(key);
                 continue;
@@ -324,11 +234,8 @@ impl Compiler {
 
     /// Replaces the declared records of a policy.
     pub(crate) fn add_to(&self, policy: &mut CompiledPolicy) {
-        let is_sent = |key: &RecordKey| {
-            let support = Kind::of_record(key).map(|kind| self.support(kind.traits.level));
-            matches!(support, Some(Support::Assumed | Support::Proven))
-                && (self.records.contains_key(key) || self.placeholder_keys.contains(key))
-        };
+        let is_sent =
+            |key: &RecordKey| self.records.contains_key(key) || self.placeholder_keys.contains(key);
         let others =
             policy.records.records().filter(|record| matches!(***record, Record::Other(_)));
         let modules = self.module_cache.records(is_sent);
@@ -338,7 +245,7 @@ impl Compiler {
         });
         let closed = self.wanted.drafts.iter().filter(|it| self.placeholder_keys.contains(&it.key));
         let closed = closed.filter_map(|it| Some((&it.key, &it.placeholder.as_ref()?.record)));
-        let sent = self.records.iter().chain(closed).filter(|(key, _)| is_sent(key));
+        let sent = self.records.iter().chain(closed);
         // Each record was checked.
         if let Ok(records) =
             policy.records.with_changes(sent.map(|(_, record)| record.clone()), gone)
@@ -346,28 +253,6 @@ impl Compiler {
             policy.records = records.merged_with(&modules);
         }
         policy.integrations.clone_from(&self.facts);
-        for (key, facts) in &mut policy.integrations {
-            facts.problem = facts.problem.take().or_else(|| self.too_old(Kind::of_record(key)?));
-        }
-    }
-
-    /// The error for a kind that the brokers cannot support without user action.
-    fn too_old(&self, kind: &Kind) -> Option<Problem> {
-        let level = kind.traits.level;
-        let advice = self.upgrade_advice(level)?;
-        let message = format!("the brokers need feature level {level}: {advice}");
-        Some(Problem::new(ProblemReason::BrokersTooOld, message))
-    }
-
-    /// What the user must do before the cluster can reach `level`, if anything.
-    fn upgrade_advice(&self, level: u32) -> Option<&'static str> {
-        match self.support(level) {
-            Support::TooOld => Some("upgrade all brokers"),
-            Support::NotYet if self.wanted.level_max.is_some_and(|max| max < level) => {
-                Some(REMOVE_CAP)
-            }
-            Support::NotYet | Support::Assumed | Support::Proven => None,
-        }
     }
 
     /// The Secret copies that records use. Others are removed once the policy `is_enforced`.

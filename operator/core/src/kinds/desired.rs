@@ -30,10 +30,6 @@ pub struct DesiredRecords {
     pub(super) is_complete: bool,
     /// The kinds whose objects can't be listed. Their records stay.
     pub(super) unlisted: Vec<&'static str>,
-    /// The highest feature level that the cluster's configuration allows.
-    pub(super) level_max: Option<u32>,
-    /// Whether that cap comes from `spec.rollout.holdFeatureLevel`.
-    pub(super) is_level_held: bool,
     /// The storage that all drafts need at their limits.
     pub(super) storage_demand: StorageDemand,
     /// The brokers' capacity shortfall, if any.
@@ -56,10 +52,8 @@ impl DesiredRecords {
     /// Reads all `objects` of a cluster. Brokers find the copies of Secrets in `dir`.
     #[must_use]
     pub fn of(cluster: &ValidatedCluster, objects: &[Object], dir: &Path, find: Find<'_>) -> Self {
-        let (level_max, is_level_held) = (cluster.level_cap(), cluster.rollout.holds_level);
         let cluster_id = cluster.cluster_id.clone();
-        let mut wanted =
-            Self { cluster_id, is_complete: true, level_max, is_level_held, ..Self::default() };
+        let mut wanted = Self { cluster_id, is_complete: true, ..Self::default() };
         let mut objects: Vec<_> = objects.iter().collect();
         objects.sort_by_key(|&one| (&one.metadata().creation_timestamp, one.name(), one.kind()));
         let mut counts = BTreeMap::new();

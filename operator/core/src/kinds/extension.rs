@@ -34,7 +34,7 @@ pub const START_FAILED: ProblemReason = OfKind("StartFailed", Remedy::External);
 
 impl Declared for MqttExtension {
     type Record = ExtensionRecord;
-    const TRAITS: Traits = Traits { objects_max: 64, ..Traits::at_level(6) };
+    const TRAITS: Traits = Traits { objects_max: 64, ..Traits::DEFAULT };
 
     fn inputs(&self) -> Inputs<'_> {
         let config_maps =

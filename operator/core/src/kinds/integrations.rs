@@ -1,7 +1,7 @@
 //! MqttSink, MqttBridge and MqttRule as declared kinds. Pure.
 
 use broker_admin_api::IntegrationStatus as Reported;
-use broker_config::{EntryError, KeyError, KeyErrorCause, RuleSpec, Step, WhenFull};
+use broker_config::{EntryError, KeyError, KeyErrorCause, RuleSpec, Step};
 use broker_integration_spec::{BridgeRecord, Rule, RuleRecord, SinkRecord, StreamRecord};
 use broker_policy::RecordKey;
 use heck::ToLowerCamelCase as _;
@@ -23,7 +23,7 @@ const STREAM_MISSING: ProblemReason = OfKind("StreamMissing", Remedy::External);
 
 impl Declared for MqttSink {
     type Record = SinkRecord;
-    const TRAITS: Traits = Traits { has_target: true, ..Traits::at_level(5) };
+    const TRAITS: Traits = Traits { has_target: true, ..Traits::DEFAULT };
 
     fn inputs(&self) -> Inputs<'_> {
         Inputs { cluster: &self.spec.cluster_ref.name, ..Inputs::default() }
@@ -33,26 +33,13 @@ impl Declared for MqttSink {
         Ok(SinkRecord(integration_config::sink(self, files, find.secret)))
     }
 
-    fn check(record: &SinkRecord, others: &OtherObjects<'_>) -> Result<Vec<String>, Problem> {
-        if record.0.http.as_ref().is_some_and(|http| http.lines.is_some()) {
-            others.require_level_9("spec.http.lines")?;
-        }
-        if record.0.http.as_ref().is_some_and(|http| http.query.is_some()) {
-            others.require_level_9("spec.http.querySecretRef")?;
-        }
+    fn check(record: &SinkRecord, _: &OtherObjects<'_>) -> Result<Vec<String>, Problem> {
         record.0.validate().map(|()| Vec::new()).map_err(invalid)
     }
 
     fn count(status: &mut IntegrationStatus, whole: &Reported) {
         count(status, whole);
     }
-}
-
-fn check_when_full(when_full: WhenFull, others: &OtherObjects<'_>) -> Result<(), Problem> {
-    if when_full == WhenFull::Refuse {
-        others.require_level_9("spec.whenFull: Refuse")?;
-    }
-    Ok(())
 }
 
 impl Declared for MqttBridge {
@@ -67,8 +54,7 @@ impl Declared for MqttBridge {
         Ok(BridgeRecord(integration_config::bridge(self, files, find.secret)))
     }
 
-    fn check(record: &BridgeRecord, others: &OtherObjects<'_>) -> Result<Vec<String>, Problem> {
-        check_when_full(record.0.queue.when_full, others)?;
+    fn check(record: &BridgeRecord, _: &OtherObjects<'_>) -> Result<Vec<String>, Problem> {
         record.0.validate().map(|()| Vec::new()).map_err(invalid)
     }
 
@@ -97,7 +83,6 @@ impl Declared for MqttRule {
         RuleRecord(rule): &RuleRecord,
         others: &OtherObjects<'_>,
     ) -> Result<Vec<String>, Problem> {
-        check_when_full(rule.queue.when_full, others)?;
         let sink = |name: &str| others.record::<SinkRecord>(name)?.read::<SinkRecord>()?.0.kind();
         let bridge = |name: &str| others.record::<BridgeRecord>(name).is_some();
         let error = match Rule::compile(rule, sink, bridge) {
@@ -134,9 +119,8 @@ impl Declared for MqttRule {
 fn require_stream(spec: &RuleSpec, rule: &Rule, others: &OtherObjects<'_>) -> Result<(), Problem> {
     let Some(stream) = &spec.stream else { return Ok(()) };
     let key = RecordKey::of::<StreamRecord>(&stream.name);
-    let missing = || Some(Problem::new(STREAM_MISSING, others.advice(&key)?));
-    if let Some(Problem { reason, message }) = others.too_old(&key).or_else(missing) {
-        return Err(Problem::new(reason, format!("spec.stream: {message}")));
+    if let Some(advice) = others.advice(&key) {
+        return Err(Problem::new(STREAM_MISSING, format!("spec.stream: {advice}")));
     }
     let find = |name: &str| Some(others.record::<StreamRecord>(name)?.read::<StreamRecord>()?.0);
     // An edit of the stream can fix this, so the rule is not stalled.

@@ -91,8 +91,6 @@ pub trait Declared:
 /// The static properties of a kind.
 #[derive(Clone, Copy, Debug)]
 pub struct Traits {
-    /// The required feature level.
-    pub level: u32,
     /// The maximum number of objects per cluster.
     pub objects_max: usize,
     /// Whether it refers to objects of other kinds, and so is validated after them.
@@ -108,18 +106,15 @@ pub struct Traits {
 }
 
 impl Traits {
-    /// The defaults for a kind that needs this feature level.
-    pub(super) const fn at_level(level: u32) -> Self {
-        Self {
-            level,
-            objects_max: broker_config::INTEGRATIONS_MAX,
-            has_references: false,
-            has_queue: false,
-            has_target: false,
-            needs_active_record: false,
-            condition: |_| None,
-        }
-    }
+    /// The defaults.
+    pub(super) const DEFAULT: Self = Self {
+        objects_max: broker_config::INTEGRATIONS_MAX,
+        has_references: false,
+        has_queue: false,
+        has_target: false,
+        needs_active_record: false,
+        condition: |_| None,
+    };
 }
 
 /// The declared kinds. Kinds that refer to others come last.

@@ -29,7 +29,7 @@ const SCHEMA_MISSING: ProblemReason = OfKind("SchemaMissing", Remedy::Dependency
 
 impl Declared for MqttSchema {
     type Record = SchemaRecord;
-    const TRAITS: Traits = Traits { needs_active_record: true, ..Traits::at_level(6) };
+    const TRAITS: Traits = Traits { needs_active_record: true, ..Traits::DEFAULT };
 
     fn inputs(&self) -> Inputs<'_> {
         let config_maps = self.spec.config_maps();
@@ -42,9 +42,6 @@ impl Declared for MqttSchema {
 
     fn check(record: &SchemaRecord, others: &OtherObjects<'_>) -> Result<Vec<String>, Problem> {
         let name = &record.0.name;
-        if record.0.json != Default::default() {
-            others.require_level_9("spec.json")?;
-        }
         let schema = Schema::compile(&record.0).map_err(|error| invalid(record, &error))?;
         let in_effect = others.active_record::<SchemaRecord>(name).filter(|old| old != record);
         let in_effect = in_effect.and_then(|old| Schema::compile(&old.0).ok());

@@ -27,7 +27,7 @@ impl Declared for MqttStream {
     const TRAITS: Traits = Traits {
         has_queue: true,
         condition: |whole| Some(capacity_condition(whole.stream.as_ref()?.refusing)),
-        ..Traits::at_level(8)
+        ..Traits::DEFAULT
     };
 
     fn inputs(&self) -> Inputs<'_> {
@@ -54,9 +54,6 @@ impl Declared for MqttStream {
         others: &OtherObjects<'_>,
     ) -> Result<Vec<String>, Problem> {
         spec.validate().map_err(invalid)?;
-        if let Some(at) = spec.groups.iter().position(|group| group.ordered) {
-            others.require_level_9(&format!("spec.groups[{at}].ordered"))?;
-        }
         let mut warnings = Vec::new();
         if spec.when_full == StreamWhenFull::Refuse && spec.retention.age_seconds.is_none() {
             let warning =

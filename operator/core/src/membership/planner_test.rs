@@ -280,14 +280,6 @@ fn brokers_beyond_the_voter_count_join_and_leave_as_learners() {
 }
 
 #[test]
-fn an_older_leader_is_not_asked_to_demote_voters() {
-    let mut cluster = SimulatedCluster::bootstrapped(5);
-    cluster.feature_level = 0;
-    let wanted = Desired { voters: 3, ..desired(&cluster, true) };
-    assert_eq!(run(&mut cluster, &wanted), [""; 0]);
-}
-
-#[test]
 fn a_caught_up_learner_is_promoted_before_a_voter_is_removed() {
     let mut cluster = SimulatedCluster::bootstrapped(3);
     (0..2).for_each(|_| cluster.add_broker());

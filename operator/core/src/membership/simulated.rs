@@ -50,7 +50,7 @@ pub(crate) struct SimulatedCluster {
     pub(crate) leader: Option<NodeId>,
     pub(crate) term: u64,
     pub(crate) bootstraps: usize,
-    /// As brokers report it: 0 is an older broker.
+    /// The cluster's feature level.
     pub(crate) feature_level: u32,
     next_node_id: u64,
 }

@@ -118,8 +118,7 @@ impl<'a> LeaderView<'a> {
 
     /// Demotes a surplus voter, departing ones first. A leader transfers leadership first.
     fn demote(&self) -> Option<Step> {
-        // Surplus voters stay until the upgrade, because an older leader cannot demote.
-        if self.voters().count() <= self.wanted_voters() || self.leader.is_of_first_version() {
+        if self.voters().count() <= self.wanted_voters() {
             return None;
         }
         let leads = |member: &Member| member.node_id == self.leader.node_id;

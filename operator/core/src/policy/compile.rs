@@ -11,15 +11,15 @@ use operator_api::{AccessObject as _, MqttAcl, MqttCluster};
 
 use super::acl_entries::acl_entries;
 use super::problem::{Problem, ProblemReason};
-use super::rule::{check_rules, hold_back_replay, level_problem, mistake_notes, prefix_notes};
+use super::rule::{check_rules, mistake_notes, prefix_notes};
 use super::shadowed_rules::{Contribution, find_conflicts};
 use super::subjects::{Directory, Subjects};
 use super::teams::{self, Teams};
 use super::users::{CompiledUser, compile_users};
 use super::validate_names_topics::check_group;
 use super::{
-    ANONYMOUS_DENIED, ANONYMOUS_GROUP, AclFacts, CONDITIONS_LEVEL, CompiledPolicy, Editor,
-    PolicyInput, REPLAY_LEVEL, dynsec_admin_role, has_conditions, role_name, undecodable_objects,
+    ANONYMOUS_DENIED, ANONYMOUS_GROUP, AclFacts, CompiledPolicy, Editor, PolicyInput,
+    dynsec_admin_role, has_conditions, role_name, undecodable_objects,
 };
 
 /// Compiles one cluster's policy incrementally. Unchanged records skip validation and hashing,
@@ -34,8 +34,8 @@ pub struct Compiler {
     pub(crate) has_service_accounts: bool,
     /// The other namespaces whose objects are compiled.
     pub(crate) teams: Teams,
-    /// The feature levels that the objects need, each with why the brokers lack it, if they do.
-    pub(crate) levels: BTreeMap<u32, Option<ProblemReason>>,
+    /// Whether the policy is for another broker, which has no conditions.
+    pub(super) lacks_conditions: bool,
 }
 
 impl Compiler {
@@ -50,25 +50,10 @@ impl Compiler {
         }
     }
 
-    /// For brokers at this feature level.
-    #[must_use]
-    pub fn at_level(mut self, level: Option<i64>) -> Self {
-        let is_low = level.is_some_and(|it| it < CONDITIONS_LEVEL.into());
-        self.levels.insert(CONDITIONS_LEVEL, is_low.then_some(ProblemReason::BrokersTooOld));
-        self
-    }
-
     /// A compiler for another broker, which has no conditions. Conditional MqttAcls only deny.
     #[must_use]
     pub fn without_conditions() -> Self {
-        Self {
-            levels: [(CONDITIONS_LEVEL, Some(ProblemReason::InvalidRule))].into(),
-            ..Self::default()
-        }
-    }
-
-    pub(super) fn unmet_level(&self, level: u32) -> Option<ProblemReason> {
-        *self.levels.get(&level)?
+        Self { lacks_conditions: true, ..Self::default() }
     }
 
     /// As [`compile`], with the same outcome.
@@ -199,11 +184,9 @@ fn contributions<'a>(
             &mut facts.notes,
         );
         let mut rules = check_rules(acl, &mut facts.problems);
-        if let Some(reason) = compiler.unmet_level(CONDITIONS_LEVEL).filter(|_| has_conditions(acl))
-        {
-            let what = "a condition on the client ID, username, QoS, RETAIN or share name";
-            let effect = "Without it, this MqttAcl allows nothing, and its Deny rules apply to all that it might match, but dynamic-security clients keep what their own roles and default access allow";
-            facts.problems.push(level_problem(what, CONDITIONS_LEVEL, reason, effect));
+        if compiler.lacks_conditions && has_conditions(acl) {
+            let message = "Mosquitto has no condition on the client ID, username, QoS, RETAIN or share name. Without it, this MqttAcl allows nothing, and its Deny rules apply to all that it might match, but dynamic-security clients keep what their own roles and default access allow";
+            facts.problems.push(Problem::new(ProblemReason::InvalidRule, message));
             rules.iter_mut().for_each(|rule| rule.when = None);
         }
         if !facts.problems.is_empty() {
@@ -212,9 +195,6 @@ fn contributions<'a>(
         }
         if let Some(namespace) = acl.team() {
             compiler.teams.confine_rules(namespace, &mut rules);
-        }
-        if let Some(reason) = compiler.unmet_level(REPLAY_LEVEL) {
-            facts.problems.extend(hold_back_replay(&mut rules, reason));
         }
         facts.problems.extend(rules.iter().flat_map(|rule| rule.skipped.clone()));
         facts.warnings = facts.notes.clone();

@@ -6,7 +6,7 @@ use operator_api::acl::{AclConditions, RuleAction, Subject};
 
 use super::problem::{Problem, ProblemReason};
 
-/// Whether the MqttAcl has anything that only brokers at feature level 10 can enforce.
+/// Whether the MqttAcl has anything that Mosquitto cannot enforce.
 pub(crate) fn has_conditions(acl: &MqttAcl) -> bool {
     acl.spec.when.is_some() || acl.spec.subjects.iter().any(Subject::selects_clients)
 }

@@ -121,14 +121,14 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(200))]
 
     #[test]
-    fn conditions_decide_as_the_manual_says_and_an_older_broker_never_allows_more(
+    fn conditions_decide_as_the_manual_says_and_an_export_never_allows_more(
         objects in conditional_objects(),
         questions in prop::collection::vec((question(), select(&FLAGS[..])), 1..40),
     ) {
         let compiled = objects.compile();
         prop_assert!(compiled.acls.values().all(|facts| facts.problems.is_empty()));
         let held_back = objects.compile_with(&mut Compiler::without_conditions()).records;
-        prop_assert!(!held_back.records().any(|it| it.needs_level_10()));
+        prop_assert!(!held_back.records().any(|it| matches!(&**it, Record::Role(role) if role.has_conditions())));
         let [policy, older] = [compiled.records, held_back].map(Policy::from);
         for ((who, action, topic), flags) in questions {
             let acls = objects.acls.iter().map(|acl| specialised(acl, who, &topic, flags)).collect();
@@ -225,12 +225,14 @@ fn a_held_back_deny_overrides_what_an_mqtt_acl_allows_a_dynamic_security_client(
         serde_yaml::from_str("{dynamicSecurityAdministrators: [{user: x}]}").unwrap();
     let groups = vec![GroupMembership::new("g")];
     let member = Record::Client(Client { username: "d".into(), groups, ..Client::default() });
-    for level in [9, 10] {
-        let records = objects.compile_with(&mut Compiler::default().at_level(Some(level))).records;
+    for (mut compiler, is_exact) in
+        [(Compiler::without_conditions(), false), (Compiler::default(), true)]
+    {
+        let records = objects.compile_with(&mut compiler).records;
         let policy = Policy::from(records.with_changes(vec![member.clone()], Vec::new()).unwrap());
         let may =
             ["c", "other"].map(|id| policy.authorizer(Some("d"), id).allows(Action::Publish, "t"));
-        assert_eq!(may, [false, level == 10]);
+        assert_eq!(may, [false, is_exact]);
     }
 }
 

@@ -8,15 +8,10 @@ use broker_policy::{Digest, PasswordError, PasswordHash};
 use jiff::Timestamp;
 use operator_api::{AccessObject as _, MqttUser};
 
-use super::{OWNED_RECORDS_LEVEL, Problem, ProblemReason, UserCredential};
+use super::{Problem, ProblemReason, UserCredential};
 use crate::cluster::ValidatedCluster;
 
 const SALT_BYTES: usize = 16;
-/// The feature level required for `$emqx$` password hashes.
-const EMQX_HASHES_LEVEL: u32 = 9;
-/// The feature level required for certificate cut-off dates. An older broker would drop the date,
-/// and never reach the desired revision.
-pub const DATED_CERTIFICATES_LEVEL: u32 = 3;
 /// How many seconds a certificate may predate its user if the first issue time is unknown. The
 /// operator backdates certificates by five minutes, and clocks differ.
 const OLDER_BY_MAX: i64 = 600;
@@ -29,8 +24,6 @@ const FIRST_WITHIN: i64 = 600;
 /// With an external CA, a deleted user's certificates are revoked instead, except a team's.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Cutoffs {
-    /// The brokers are too old.
-    Nobody,
     /// The owner holds the `client` intermediate, and may issue a certificate before its user exists.
     Teams,
     /// Also the owner's users with a name that a removed team's user may have had.
@@ -40,9 +33,8 @@ pub(crate) enum Cutoffs {
 }
 
 impl Cutoffs {
-    pub(crate) const fn of(cluster: &ValidatedCluster, is_supported: bool) -> Self {
+    pub(crate) const fn of(cluster: &ValidatedCluster) -> Self {
         match cluster.authority_secret {
-            _ if !is_supported => Self::Nobody,
             None => Self::Everybody,
             Some(_) if cluster.has_parent_ca => Self::TeamNames,
             Some(_) => Self::Teams,
@@ -51,7 +43,6 @@ impl Cutoffs {
 
     pub(crate) fn applies_to(self, user: &MqttUser) -> bool {
         match self {
-            Self::Nobody => false,
             Self::Teams => user.team().is_some(),
             Self::TeamNames => user.username().contains('.'),
             Self::Everybody => true,
@@ -84,20 +75,6 @@ impl UserCredential {
         let first = first.filter(|first| i64::from(first.get()) <= created + FIRST_WITHIN);
         let known = || NonZeroU32::new(u32::try_from(created - OLDER_BY_MAX).ok()?);
         first.or_else(known).map_or(Self::Certificate, Self::CertificateSince)
-    }
-
-    /// The feature level that brokers need to read its password hash, unless all can.
-    #[must_use]
-    pub fn hash_level(&self) -> Option<u32> {
-        match self {
-            Self::Rotating(hash, _, previous) => {
-                let level = |hash: &PasswordHash| Self::Password(hash.clone(), None).hash_level();
-                level(hash).max(level(&previous.password))
-            }
-            Self::Password(hash, _) if hash.is_emqx_form() => Some(EMQX_HASHES_LEVEL),
-            Self::Password(hash, _) if !hash.is_mosquitto_form() => Some(OWNED_RECORDS_LEVEL),
-            _ => None,
-        }
     }
 
     /// Removes the cut-off date, which accepts all certificates with the username.

@@ -69,15 +69,12 @@ pub use change_detection::{InputFingerprints, SourceChange};
 pub use compile::{Compiler, compile};
 pub(crate) use conditions::has_conditions;
 pub(crate) use credential::Cutoffs;
-pub use credential::{
-    DATED_CERTIFICATES_LEVEL, PasswordOrigin, hash_password, provided_hash, salt_of_user,
-};
+pub use credential::{PasswordOrigin, hash_password, provided_hash, salt_of_user};
 pub use enforcement_progress::{EnforcedRecords, Enforcement, Pending, Progress};
 pub use last_editor::{Editor, SOURCE_ANNOTATION};
 pub use problem::{Problem, ProblemReason, Remedy};
 pub(crate) use provenance::OwningCluster;
 pub use provenance::Provenances;
-pub(crate) use rule::level_problem;
 pub use rule_lookup::{acl_of_role, rule_of_entry};
 pub use shadowed_rules::{Conflict, RuleRef};
 pub use teams::{Rejected, Teams};
@@ -94,15 +91,6 @@ pub const ROLE_PREFIX: &str = "k8s:";
 pub const ANONYMOUS_GROUP: &str = "k8s:anonymous";
 /// The value of `spec.policy.anonymous` that refuses anonymous clients.
 pub const ANONYMOUS_DENIED: &str = "Deny";
-
-/// The feature level required for record ownership and external users.
-pub const OWNED_RECORDS_LEVEL: u32 = 4;
-
-/// The feature level required for replay rules.
-pub(crate) const REPLAY_LEVEL: u32 = 8;
-
-/// The feature level required for ACL conditions and password rotations.
-pub const CONDITIONS_LEVEL: u32 = 10;
 
 /// The role that an MqttAcl compiles to.
 pub fn role_name(namespace: &str, acl: &str) -> String {
@@ -148,8 +136,6 @@ pub enum UserCredential {
     /// An external CA's certificate for the key with this digest. The second field specifies which
     /// certificates from the cluster's own CA remain accepted.
     Pinned(broker_policy::Digest, Box<Self>),
-    /// A password hash that the brokers can't read yet. The user can't connect.
-    HeldBack(ProblemReason, u32),
     /// Not issued yet, or not found: the user has a record, but can't connect.
     Missing,
 }

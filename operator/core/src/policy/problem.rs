@@ -94,9 +94,7 @@ pub enum ProblemReason {
     SecretIncomplete,
     /// The cluster has too many integrations, or their Secrets are too large.
     LimitReached,
-    /// The brokers lack the feature level for it.
-    BrokersTooOld,
-    /// The brokers are about to reach the feature level, as in a new cluster.
+    /// An input is not available yet.
     Propagating,
     /// A reason that a declared kind defines in its own module.
     OfKind(&'static str, Remedy),
@@ -160,7 +158,6 @@ impl ProblemReason {
             Self::SecretMissing => "SecretMissing",
             Self::SecretIncomplete => "SecretIncomplete",
             Self::LimitReached => "LimitReached",
-            Self::BrokersTooOld => "BrokersTooOld",
             Self::Propagating => "Propagating",
             Self::OfKind(reason, _) => reason,
         }

@@ -8,11 +8,9 @@ use mqtt_protocol::topic::overlaps;
 use operator_api::MqttAcl;
 use operator_api::acl::{AclConditions, AclRule, Effect, RuleAction, TopicMatch};
 
-use super::REPLAY_LEVEL;
 use super::conditions::check_conditions;
 use super::problem::{Problem, ProblemReason};
 use super::validate_names_topics::{check_topic, has_placeholder_level};
-use crate::cluster::REMOVE_CAP;
 
 /// The valid part of a rule.
 #[derive(Debug, Clone)]
@@ -120,8 +118,7 @@ pub(super) fn prefix_notes(rules: &[ValidRule<'_>]) -> impl Iterator<Item = Stri
         let is_named = |prefix: &&str| rule.topics.iter().any(|topic| topic.starts_with(*prefix));
         let (index, prefix) = (rule.index, ["$delayed/", "$stream/"].into_iter().find(is_named)?);
         Some(format!(
-            "spec.rules[{index}]: this Deny needs brokers of 0.3.0 or later, and the topic behind \
-             {prefix} stays accessible without the prefix"
+            "spec.rules[{index}]: the topic behind {prefix} stays accessible without the prefix"
         ))
     })
 }
@@ -144,33 +141,6 @@ pub(super) fn mistake_notes(rules: &[ValidRule<'_>]) -> impl Iterator<Item = Str
             Some(format!("spec.rules[{}]: {topic:?}: {advice}", rule.index))
         })
     })
-}
-
-/// The problem of a feature that the brokers lack the `level` for.
-pub(crate) fn level_problem(
-    what: &str,
-    level: u32,
-    reason: ProblemReason,
-    effect: &str,
-) -> Problem {
-    let mut message = format!("{what} requires feature level {level}");
-    if reason == ProblemReason::BrokersTooOld {
-        message += &format!(": upgrade all brokers, and {REMOVE_CAP} if it is set");
-    }
-    Problem::new(reason, format!("{message}. {effect}"))
-}
-
-/// Removes the `Replay` action from the rules, and reports it if present. Replay is then denied.
-pub(super) fn hold_back_replay(
-    rules: &mut [ValidRule<'_>],
-    reason: ProblemReason,
-) -> Option<Problem> {
-    let index = rules.iter().find(|rule| rule.actions.contains(&RuleAction::Replay))?.index;
-    for rule in rules {
-        rule.actions.retain(|action| *action != RuleAction::Replay);
-    }
-    let what = format!("spec.rules[{index}]: Replay");
-    Some(level_problem(&what, REPLAY_LEVEL, reason, "The other actions are not affected"))
 }
 
 pub(super) fn is_subscription(action: RuleAction) -> bool {

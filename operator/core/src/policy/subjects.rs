@@ -15,7 +15,7 @@ use super::problem::{Problem, ProblemReason};
 use super::teams::{self, group_name};
 use super::users::CompiledUser;
 use super::validate_names_topics::{check_client_id, check_external_group, check_pattern};
-use super::{CONDITIONS_LEVEL, Compiler, PolicyInput, ROLE_PREFIX};
+use super::{Compiler, PolicyInput, ROLE_PREFIX};
 
 /// A team's namespace; `None` for the cluster's.
 type Team<'a> = Option<&'a str>;
@@ -200,7 +200,7 @@ impl<'a> Directory<'a> {
         }
     }
 
-    /// Brokers evaluate the selector. Those that are too old get everyone that it might match,
+    /// Brokers evaluate the selector. Mosquitto gets everyone that it might match,
     /// which is safe because the MqttAcl then only denies.
     fn add_clients(
         &self,
@@ -224,7 +224,7 @@ impl<'a> Directory<'a> {
         let is_open =
             self.has_external_users && team.is_none() || self.compiler.has_service_accounts;
         let note = pattern.filter(|_| !is_open && users.peek().is_none());
-        if self.compiler.unmet_level(CONDITIONS_LEVEL).is_some() {
+        if self.compiler.lacks_conditions {
             subjects.users.extend(users);
             subjects.namespaces.insert(team.unwrap_or(self.input.namespace).to_owned());
             subjects.groups.extend(team.is_none().then(|| EVERYONE.to_owned()));

@@ -310,17 +310,9 @@ fn a_teams_user_with_the_username_of_an_owners_is_rejected_before_it_gets_creden
 }
 
 #[test]
-fn a_quota_reaches_the_brokers_and_is_reported_while_they_are_too_old_to_enforce_it() {
+fn a_quota_reaches_the_brokers() {
     let allowed = "{name: a, quotaPercent: 25}, {name: b}";
     let policy = Policy::from(compile(allowed, &[&pump()]).records);
     let percent = |id| policy.team_quotas().percent(broker_policy::team::TeamId::of_name(id));
     assert_eq!(["a.1", "b.1"].map(percent), [Some(25), None]);
-    let held = "brokerConfig: {cluster: {feature_level_max: 9}}";
-    let spec = format!("{{version: 0.4.0, {held}, allowedNamespaces: [{allowed}]}}");
-    let problem = |level: u32| {
-        let history = from_value(json!({"level": level})).unwrap();
-        crate::cluster::fixture::validated(&spec).hold_back(&history).map(|it| it.message)
-    };
-    assert!(problem(9).unwrap().contains("need 10 for allowedNamespaces.quotaPercent"));
-    assert_eq!(problem(10), None);
 }

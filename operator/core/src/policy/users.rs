@@ -9,12 +9,9 @@ use mqtt_protocol::types::ClientId;
 use operator_api::{AccessObject as _, MqttUser, measure};
 
 use super::problem::{Problem, ProblemReason};
-use super::rule::level_problem;
 use super::teams;
 use super::validate_names_topics::{check_client_id, check_group, check_username};
-use super::{
-    CONDITIONS_LEVEL, Compiler, Editor, PolicyInput, UserCredential, UserFacts, UserInput,
-};
+use super::{Compiler, Editor, PolicyInput, UserCredential, UserFacts, UserInput};
 
 /// A user with a record, and the roles assigned to it during ACL compilation.
 pub(super) struct CompiledUser<'a> {
@@ -78,7 +75,7 @@ pub(super) fn compile_users<'a>(input: &PolicyInput<'a>, compiler: &Compiler) ->
             facts.problems.push(username_taken(&username, holder));
         } else {
             let mut client = compile_client(candidate, &username, &mut facts.problems);
-            facts.problems.extend(hold_back_rotation(&mut client, compiler));
+            facts.problems.extend(drop_new_password(&mut client, compiler));
             facts.overlap_until = client.previous_password.as_ref().map(|it| it.until);
             if let Some(problem) = teams.reserved_prefix_problem(candidate.user, &username) {
                 facts.problems.insert(0, problem);
@@ -155,13 +152,6 @@ fn compile_client(input: &UserInput<'_>, username: &str, problems: &mut Vec<Prob
                 client.certificates_since = Some(since);
             }
         }
-        &UserCredential::HeldBack(reason, level) => problems.push(Problem::new(
-            reason,
-            match reason {
-                ProblemReason::Propagating => format!("this kind of password hash waits until the cluster reaches feature level {level}"),
-                _ => format!("this kind of password hash needs feature level {level}: upgrade all brokers"),
-            },
-        )),
         UserCredential::Missing => problems.push(Problem::new(
             ProblemReason::CredentialsMissing,
             "the user has no credential yet, so no client can connect as it",
@@ -170,13 +160,13 @@ fn compile_client(input: &UserInput<'_>, username: &str, problems: &mut Vec<Prob
     client
 }
 
-/// No rotation starts on brokers that can hold only one password, but a restored Secret may have one.
-fn hold_back_rotation(client: &mut Client, compiler: &Compiler) -> Option<Problem> {
-    let reason = compiler.unmet_level(CONDITIONS_LEVEL)?;
-    let previous = client.previous_password.take()?;
+/// Mosquitto holds only one password of a user.
+fn drop_new_password(client: &mut Client, compiler: &Compiler) -> Option<Problem> {
+    let previous = client.previous_password.take_if(|_| compiler.lacks_conditions)?;
     (client.password, client.scram) = (Some(previous.password), previous.scram);
-    let effect = "Until then, only the previous password works, and only until overlapUntil";
-    Some(level_problem("spec.passwordRotation", CONDITIONS_LEVEL, reason, effect))
+    let message =
+        "spec.passwordRotation: Mosquitto holds one password, so only the previous one works";
+    Some(Problem::new(ProblemReason::InvalidRule, message))
 }
 
 /// The valid client IDs. A team's user has its namespace's prefix by default.

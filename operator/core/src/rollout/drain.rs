@@ -35,15 +35,12 @@ impl Roll<'_> {
         broker.is_drained_by_operator() && broker.restart_reason(self.wanted).is_some()
     }
 
-    /// The drain step before a restart; `None` if the broker has no clients, no other broker can
-    /// accept them, or it is too old to report who requested a drain.
+    /// The drain step before a restart; `None` if the broker has no clients, or no other broker can
+    /// accept them.
     pub(super) fn drain_step(&self, broker: &Observed) -> Option<NextStep> {
         let status = broker.status.as_ref().ok()?;
         let is_refuge = |other: &Observed| other.name != broker.name && other.is_serving();
-        if status.connections == 0
-            || status.is_of_first_version()
-            || !self.observed.iter().any(is_refuge)
-        {
+        if status.connections == 0 || !self.observed.iter().any(is_refuge) {
             return None;
         }
         let name = &broker.name;

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use broker_admin_api::Connects;
 use jiff::Timestamp;
-use operator_api::cluster::{FoundedFrom, Image, Resources};
+use operator_api::cluster::{Image, Resources};
 use operator_api::{MqttCluster, MqttClusterSpec};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
@@ -106,24 +106,18 @@ pub struct History {
     /// Whether `storage.className` was ever edited. Until then, adopted volumes keep their class.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub replaces_volumes: bool,
-    /// Whether `wss` listeners request no client certificates by default, so that browsers can connect.
+    /// After a rollback, this makes the 0.4.0 operator keep the default of `wss` listeners.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
-    pub(crate) suits_browsers: bool,
+    suits_browsers: bool,
 }
 
 impl History {
     /// Records the latest valid spec. A new release or attempt clears a rollback.
     pub fn accept_spec(&mut self, spec: &MqttClusterSpec) {
+        self.suits_browsers = true;
         self.reverted.take_if(|reverted| {
             reverted.release != Release::of(spec) || reverted.attempt != spec.rollout.attempt
         });
-    }
-
-    /// Gives a cluster that has never had clients the defaults for new clusters.
-    pub fn adopt_new_defaults(&mut self, spec: &MqttClusterSpec, is_bootstrapped: bool) {
-        let is_new =
-            !is_bootstrapped && self.level == 0 && spec.founded_from != FoundedFrom::Backup;
-        self.suits_browsers |= is_new;
     }
 
     /// Whether the spec's release was rolled back.
@@ -147,12 +141,6 @@ impl History {
     #[must_use]
     pub const fn level(&self) -> u32 {
         self.level
-    }
-
-    /// The highest feature level that the last good version reads.
-    #[must_use]
-    pub fn last_good_level(&self) -> Option<u32> {
-        self.proven.as_ref().map(|proven| proven.level)
     }
 
     /// A copy of the cluster with the last known good release, if there is one.

@@ -56,8 +56,6 @@ pub struct PasswordRequest<'a> {
     pub random: [u8; PASSWORD_RANDOM_BYTES],
     /// The time.
     pub now: Timestamp,
-    /// Why the brokers cannot hold two passwords of a user, if they cannot.
-    pub overlap_obstacle: Option<ProblemReason>,
 }
 
 /// Builds a password user's Secret. This is idempotent: an existing password is kept, and so is its
@@ -325,7 +323,6 @@ pub(super) mod tests {
             provided: None,
             random: [7; PASSWORD_RANDOM_BYTES],
             now: Timestamp::UNIX_EPOCH,
-            overlap_obstacle: None,
         }
     }
 

@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 
 use super::credentials::{USERNAME, stored_password};
 use super::{PasswordRequest, SecretData};
-use crate::policy::{CONDITIONS_LEVEL, Problem, ProblemReason, UserCredential, level_problem};
+use crate::policy::{Problem, ProblemReason, UserCredential};
 
 /// The Secret's entry.
 pub(super) const ROTATION: &str = "rotation";
@@ -44,10 +44,10 @@ impl Rotation {
             && own_password(existing).is_some()
     }
 
-    /// Whether the password must not become the one in `data` yet. A deadline that has passed
-    /// during the wait gave the devices no time to change, so it needs an edit.
+    /// Whether the password must not become the one in `data` yet. If a deadline has passed while an
+    /// earlier operator could not start the rotation, the devices had no time to change.
     pub(super) fn must_wait(request: &PasswordRequest<'_>, data: &SecretData) -> bool {
-        let PasswordRequest { user, existing, now, overlap_obstacle, .. } = *request;
+        let PasswordRequest { user, existing, now, .. } = *request;
         let Some((spec, (old, _))) =
             user.spec.password_rotation.as_ref().zip(own_password(existing))
         else {
@@ -55,10 +55,9 @@ impl Rotation {
         };
         let is_new = stored_password(data).is_some_and(|(new, _)| new != old);
         (is_new || Self::is_requested(user, existing))
-            && match seconds(spec.overlap_until.0) {
-                until if until > seconds(now) => overlap_obstacle.is_some(),
-                until => Self::stored(existing).waiting_until == Some(until),
-            }
+            && Self::stored(existing).waiting_until.is_some_and(|until| {
+                until == seconds(spec.overlap_until.0) && until <= seconds(now)
+            })
     }
 
     /// Applies the user's spec to the stored state, and adds the result to the new Secret `data`.
@@ -113,18 +112,11 @@ fn own_password(data: Option<&SecretData>) -> Option<(PasswordHash, Option<Scram
 
 /// Why the rotation in a user's Secret has not started, if it waits.
 #[must_use]
-pub fn waiting_problem(data: &SecretData, obstacle: Option<ProblemReason>) -> Option<Problem> {
+pub fn waiting_problem(data: &SecretData) -> Option<Problem> {
     Rotation::stored(Some(data)).waiting_until?;
-    let (field, effect) = ("spec.passwordRotation", "Until then, the password stays as it is");
-    Some(match obstacle {
-        Some(reason) => level_problem(field, CONDITIONS_LEVEL, reason, effect),
-        None => Problem::new(
-            ProblemReason::InvalidSpec,
-            format!(
-                "{field}.overlapUntil: it passed before the rotation could start; set a later time. {effect}"
-            ),
-        ),
-    })
+    let message = "spec.passwordRotation.overlapUntil: it passed before the rotation could start; set a \
+                   later time. Until then, the password stays as it is";
+    Some(Problem::new(ProblemReason::InvalidSpec, message))
 }
 
 /// Ends the overlap of a credential whose Secret cannot be updated. Returns when to check again.
@@ -176,7 +168,7 @@ mod tests {
 
     /// The Secret after a reconcile at second `now`. `spec` has the revision and the deadline.
     fn step(existing: Option<&SecretData>, spec: Option<(u32, i64)>, now: i64) -> SecretData {
-        step_with(existing, spec, now, None, None).0
+        step_with(existing, spec, now, None).0
     }
 
     fn step_with(
@@ -184,7 +176,6 @@ mod tests {
         spec: Option<(u32, i64)>,
         now: i64,
         provided: Option<&[u8]>,
-        overlap_obstacle: Option<ProblemReason>,
     ) -> (SecretData, MqttUser) {
         let at = |second| Timestamp::from_second(second).unwrap();
         let rotation = spec.map(|(revision, until)| serde_json::json!({"revision": revision, "overlapUntil": at(until)}));
@@ -192,7 +183,7 @@ mod tests {
             serde_json::json!({"clusterRef": {"name": "fleet"}, "passwordRotation": rotation});
         let user = &MqttUser::new("pump", serde_json::from_value(spec).unwrap());
         let (random, now, base) = ([now as u8; 24], at(now), request(user, existing));
-        let request = PasswordRequest { provided, random, now, overlap_obstacle, ..base };
+        let request = PasswordRequest { provided, random, now, ..base };
         (password_secret(&request).unwrap(), user.clone())
     }
 
@@ -248,9 +239,8 @@ mod tests {
 
     #[test]
     fn a_provided_password_overlaps_with_a_used_revision_and_after_a_rollback() {
-        let step = |before, spec, now, text: &str| {
-            step_with(before, spec, now, Some(text.as_bytes()), None).0
-        };
+        let step =
+            |before, spec, now, text: &str| step_with(before, spec, now, Some(text.as_bytes())).0;
         let a = step(None, Some((1, 0)), 1, "a");
         let b = step(Some(&a), Some((1, 100)), 2, "b");
         assert_eq!(admitted(&b, [&a, &b]), [true, true]);
@@ -261,7 +251,7 @@ mod tests {
 
     #[test]
     fn an_overlap_also_ends_while_the_secret_cannot_be_updated() {
-        let (new, user) = step_with(Some(&step(None, None, 1)), Some((1, 100)), 2, None, None);
+        let (new, user) = step_with(Some(&step(None, None, 1)), Some((1, 100)), 2, None);
         let (mut credential, at) =
             (stored_credential(&new), |it| Timestamp::from_second(it).unwrap());
         assert_eq!(expire_overlap(&mut credential, &user, at(99)), Some(at(100)));
@@ -270,30 +260,18 @@ mod tests {
     }
 
     #[test]
-    fn a_rotation_waits_for_the_feature_level_and_then_for_a_deadline_in_the_future() {
-        let too_old = Some(ProblemReason::BrokersTooOld);
-        for [first, second] in [[None; 2], [Some(&b"a"[..]), Some(b"b")]] {
-            let old = step_with(None, None, 1, first, too_old).0;
-            let mut secret = old.clone();
-            for (now, obstacle, advice) in [
-                (2, too_old, "upgrade all brokers"),
-                (9 * DAY, too_old, "upgrade all brokers"),
-                (9 * DAY, None, "set a later time"),
-            ] {
-                secret = step_with(Some(&secret), Some((1, 100)), now, second, obstacle).0;
-                assert_eq!(stored_credential(&secret), stored_credential(&old));
-                assert_eq!(secret["password"], old["password"]);
-                assert!(waiting_problem(&secret, obstacle).unwrap().message.contains(advice));
-            }
-            assert_eq!(step_with(Some(&secret), None, 3, first, too_old).0, old, "reverted");
-            let new = step_with(Some(&secret), Some((1, 10 * DAY)), 9 * DAY, second, None).0;
-            assert_ne!(new["password"], old["password"]);
-            assert_eq!(
-                (admitted(&new, [&old, &new]), waiting_problem(&new, None)),
-                ([true; 2], None)
-            );
-            let at_once = step_with(Some(&old), Some((1, 0)), 2, second, too_old).0;
-            assert_eq!(admitted(&at_once, [&old, &at_once]), [false, true]);
-        }
+    fn a_rotation_that_missed_its_deadline_while_it_waited_needs_a_later_one() {
+        let mut old = step(None, None, 1);
+        old.insert(
+            ROTATION.into(),
+            serde_json::to_vec(&Rotation { waiting_until: Some(100), ..Rotation::default() })
+                .unwrap(),
+        );
+        let waiting = step(Some(&old), Some((1, 100)), DAY);
+        assert_eq!(waiting["password"], old["password"]);
+        assert!(waiting_problem(&waiting).unwrap().message.contains("set a later time"));
+        let new = step(Some(&waiting), Some((1, 2 * DAY)), DAY);
+        assert_eq!((admitted(&new, [&old, &new]), waiting_problem(&new)), ([true; 2], None));
+        assert_ne!(new["password"], old["password"]);
     }
 }

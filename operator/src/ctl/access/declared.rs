@@ -153,14 +153,7 @@ impl AccessObjects {
         &self,
         credential: impl Fn(&MqttUser) -> UserCredential,
     ) -> CompiledPolicy {
-        let cap = self
-            .cluster
-            .spec
-            .broker_config
-            .get("cluster")
-            .and_then(|it| it["feature_level_max"].as_i64());
-        let level = self.cluster.status.as_ref().and_then(|it| it.feature_level).or(cap);
-        Compiler::for_cluster(&self.cluster).at_level(level).compile(&PolicyInput {
+        Compiler::for_cluster(&self.cluster).compile(&PolicyInput {
             namespace: self.namespace(),
             cluster: &self.cluster.name_any(),
             settings: &self.cluster.spec.policy,

@@ -10,9 +10,7 @@ use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube::{Resource, ResourceExt as _};
 use operator_api::{AccessObject, MqttAcl, MqttCluster, MqttUser};
-use operator_core::policy::{
-    CONDITIONS_LEVEL, CompiledPolicy, ProblemReason, Teams, UserCredential,
-};
+use operator_core::policy::{CompiledPolicy, Teams, UserCredential};
 use operator_core::user::rotation::stored_credential;
 use operator_core::user::{PasswordRequest, SecretData, password_secret};
 use serde_json::{Value, json};
@@ -156,9 +154,6 @@ async fn changed_credentials(
     let live: HashMap<_, _> = before.users.iter().map(|it| (it.username(), &it.spec)).collect();
     let cluster_id =
         before.cluster.status.as_ref().and_then(|it| it.cluster_id.as_deref()).unwrap_or_default();
-    let level = before.cluster.status.as_ref().and_then(|it| it.feature_level);
-    let overlap_obstacle =
-        level.filter(|it| *it < CONDITIONS_LEVEL.into()).and(Some(ProblemReason::BrokersTooOld));
     let mut changed = HashMap::new();
     for user in &after.users {
         let Some(old) = live.get(&user.username()) else { continue };
@@ -196,7 +191,6 @@ async fn changed_credentials(
                 provided,
                 random,
                 now,
-                overlap_obstacle,
             };
             let next = password_secret(&request)
                 .ok()

@@ -19,10 +19,7 @@ use self::objects::Objects;
 use super::audit;
 use super::broker_connections::{Brokers, Responses};
 use super::command_context::Session;
-use crate::broker_admin::{BrokerAdmin as _, BrokerEndpoint};
-
-/// The feature level that introduced the device registry.
-const DEVICES_LEVEL: u32 = 9;
+use crate::broker_admin::BrokerEndpoint;
 
 #[derive(Debug, clap::Args)]
 struct PersonArgs {
@@ -152,10 +149,6 @@ impl Inventory {
     }
 
     async fn devices(&self) -> Result<Vec<broker_admin_api::Device>> {
-        let status = self.brokers.admin.status(&self.newest).await?;
-        if status.cluster_feature_level < DEVICES_LEVEL {
-            return Ok(Vec::new());
-        }
         let query = broker_admin_api::DeviceQuery {
             username: Some(self.request.username.clone()),
             ..Default::default()

@@ -17,7 +17,7 @@ use operator_core::backup::IdentityImport;
 use operator_core::cert_manager::user::provider_for_issuer;
 use operator_core::cluster::ValidatedCluster;
 use operator_core::lenient_decode::unreadable;
-use operator_core::policy::{Problem, ProblemReason, UserCredential};
+use operator_core::policy::{Problem, UserCredential};
 use operator_core::user::SecretData;
 use operator_core::user::batch::next_batch;
 use operator_core::user::credentials::{external_address, uri};
@@ -66,8 +66,6 @@ pub(super) struct Inputs {
     given_secret_version: Option<String>,
     /// Whether the cluster offers the issuer that the user references.
     is_issuer_offered: bool,
-    /// Why the user's password rotation cannot start, if it has one and that cannot.
-    pub(super) overlap_obstacle: Option<ProblemReason>,
     pub(super) address: Arc<Address>,
     root: Arc<str>,
     /// The archive that they are restored from.
@@ -110,7 +108,6 @@ struct Common {
     root: Arc<str>,
     password_address: Arc<Address>,
     x509_address: Arc<Address>,
-    overlap_obstacle: Option<ProblemReason>,
 }
 
 /// Where a user's clients connect.
@@ -173,7 +170,6 @@ impl AllCredentials {
         prepared: &PreparedCluster,
         users: &[Arc<MqttUser>],
         (identity_import, revoked): (Option<&Arc<IdentityImport>>, &Arc<List>),
-        overlap_obstacle: Option<ProblemReason>,
     ) -> Vec<DueUser> {
         let keys: HashSet<_> = users.iter().map(|user| user.key()).collect();
         self.0.retain(|key, _| keys.contains(key.as_str()));
@@ -183,7 +179,6 @@ impl AllCredentials {
             root: prepared.authority.user_secret_marker().into(),
             password_address: Address::of(&prepared.cluster, AuthenticationMethod::Password),
             x509_address: Address::of(&prepared.cluster, AuthenticationMethod::X509),
-            overlap_obstacle,
         };
         let now = scope.now();
         let staying = users.iter().filter(|user| user.metadata.deletion_timestamp.is_none());
@@ -245,7 +240,6 @@ impl Credentials {
             own_version: None,
             given_secret_version: None,
             is_issuer_offered: false,
-            overlap_obstacle: None,
             address: Arc::default(),
             root: Arc::default(),
             archive: None,
@@ -301,7 +295,6 @@ fn inputs(scope: &Scope, common: &Common, user: &MqttUser) -> Inputs {
     Inputs {
         uid: user.uid(),
         spec_hash: spec_hash(user),
-        overlap_obstacle: user.spec.password_rotation.as_ref().and(common.overlap_obstacle),
         own_version: scope.caches.own_secrets.version(&own_secret(user)),
         given_secret_version: given.and_then(version),
         is_issuer_offered: issuer_of(user)

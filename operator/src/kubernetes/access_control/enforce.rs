@@ -42,9 +42,6 @@ impl Worker {
         let endpoints = endpoints(&scope, prepared);
         let may_have_clients = |name: &str| is_ready(&scope, prepared, name);
         let before = poll_statuses(admin, &endpoints, may_have_clients).await;
-        if self.driver.update_feature_level(&before) {
-            return self.request_reconcile();
-        }
         self.sync.sync_ownership(&mut self.driver, admin, &endpoints, &before).await;
         match self.observe(&before) {
             SyncState::Enforced { .. } => return EnforceResult::Enforced,

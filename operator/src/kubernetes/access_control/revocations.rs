@@ -153,7 +153,7 @@ impl Worker {
         };
         let Revocations { known, merge_task, .. } = &mut self.revocations;
         let list = known.replica.list();
-        if !merge_task.is_idle() || !self.driver.can_revoke() || list.fingerprint() != mark {
+        if !merge_task.is_idle() || list.fingerprint() != mark {
             return;
         }
         let (scope, admin) = (Arc::clone(&self.scope), Arc::clone(&prepared.admin));
@@ -222,7 +222,7 @@ impl Worker {
         }
     }
 
-    /// The revoker for deleted users; `None` if the brokers have no revocation list.
+    /// The revoker for deleted users; `None` until a broker has responded.
     pub(super) fn revoker(&self, prepared: &PreparedCluster) -> Option<Revoker> {
         let broker = list_source(&self.scope, prepared, &self.driver).map(|source| source.0);
         self.driver.can_revoke().then(|| Revoker { admin: Arc::clone(&prepared.admin), broker })

@@ -198,7 +198,6 @@ async fn issue_from(
         uri: &due.inputs.address.uri,
         existing: existing.as_ref(),
         revoked: &due.revoked,
-        overlap_obstacle: due.inputs.overlap_obstacle,
     };
     let with_hash =
         IssueRequest { existing: existing.as_ref().or(due.earlier_hash.as_ref()), ..request };

@@ -181,7 +181,7 @@ impl Worker {
         self.restored.reserve_usernames(&mut objects);
         self.compile_integrations(&cluster, &prepared, &objects).await;
         self.driver.load_cluster_spec(&cluster);
-        // The revision depends on the feature level, which a restarted operator learns from the brokers.
+        // The revision depends on the brokers' records, which a restarted operator has yet to read.
         let is_bootstrapped = cluster.status.as_ref().is_some_and(|status| status.founded);
         let is_provisional = is_bootstrapped && self.driver.compiled().is_none();
         if self.driver.compiled().is_none() {
@@ -302,13 +302,11 @@ impl Worker {
             self.credentials.expire_revoked(&revoked);
             self.revocations.revoke_keys(&self.scope, &objects.users, &revoked);
         }
-        let (users, obstacle) = (&objects.users, self.driver.overlap_obstacle());
         let mut batch = self.credentials.next_batch(
             &self.scope,
             prepared,
-            users,
+            &objects.users,
             (handover, &revoked),
-            obstacle,
         );
         for due in &mut batch {
             due.earlier_hash = self.orphans.all.earlier_hash(&due.user);

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use operator_api::MqttCluster;
 use operator_core::cluster::ProblemReason;
 use operator_core::cluster::{ClusterFacts, Problem, ValidatedCluster};
-use operator_core::cluster::{accepted_spec, default_image, validate};
+use operator_core::cluster::{accepted_spec, default_image, supported_versions, validate};
 use operator_core::rollout::{History, OtherClusters};
 
 use super::super::rollout_limiter;
@@ -50,9 +50,10 @@ pub(super) fn find(
     });
     scope.settings.rollout_limiter.update_history(key, uid, |history, others| {
         let newest = newest.and_then(|validated| {
-            history.check_version(cluster).map_err(|problem| vec![problem])?;
+            supported_versions::check_wanted(&cluster.spec.version)
+                .and_then(|()| history.check_version(cluster))
+                .map_err(|problem| vec![problem])?;
             history.accept_spec(&cluster.spec);
-            history.adopt_new_defaults(&cluster.spec, facts.is_bootstrapped);
             let class = &cluster.spec.storage.class_name;
             history.replaces_volumes |=
                 accepted.as_ref().is_some_and(|it| it.spec.storage.class_name != *class);
@@ -100,7 +101,7 @@ fn with_release(
     if history.is_rolled_back() || withheld.is_some() {
         validated = validate(&history.with_last_good_release(cluster), facts)?;
     }
-    let problems = withheld.into_iter().chain(validated.hold_back(history)).collect();
+    let problems = Vec::from_iter(withheld);
     let serialized = accepted_spec::serialize(cluster, history);
     Ok(EffectiveSpec {
         cluster: Arc::new(validated),

@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use jiff::Timestamp;
 use k8s_openapi::api::apps::v1::StatefulSet;
-use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt;
 use kube::runtime::reflector::ObjectRef;
 use operator_api::{AccessObject as _, MqttCluster};
@@ -102,20 +101,6 @@ pub(super) fn volume_size(scope: &Scope, cluster: &ValidatedCluster) -> Option<S
     let claims = stateful_set.spec.as_ref()?.volume_claim_templates.as_ref()?;
     let requests = claims.first()?.spec.as_ref()?.resources.as_ref()?.requests.as_ref()?;
     Some(requests.get("storage")?.0.clone())
-}
-
-/// Whether a default for new clusters applies, judging by the existing StatefulSet and first pod.
-pub(super) fn has_default(
-    scope: &Scope,
-    cluster: &ValidatedCluster,
-    applies: fn(Option<&StatefulSet>, Option<&Pod>) -> bool,
-) -> bool {
-    let at = ObjectRef::new(&cluster.names.stateful_set()).within(&cluster.namespace);
-    let first = ObjectRef::new(&cluster.names.broker(0)).within(&cluster.namespace);
-    applies(
-        scope.caches.stateful_sets.get(&at).as_deref(),
-        scope.caches.pods.get(&first).as_deref(),
-    )
 }
 
 /// When the cluster's StatefulSet was created; `None` if it does not exist yet.

@@ -11,7 +11,7 @@ use kube::runtime::controller::Action;
 use operator_api::{MqttCluster, MqttClusterStatus, MqttUser};
 use operator_core::cluster::build::{self, BuildFacts};
 use operator_core::cluster::configuration::{Placement, render};
-use operator_core::cluster::{Problem, failure_status};
+use operator_core::cluster::{Problem, failure_status, supported_versions};
 use operator_core::condition;
 use operator_core::membership;
 
@@ -95,6 +95,13 @@ async fn resolve_and_reconcile(cluster: &Arc<MqttCluster>, scope: &Scope) -> Res
         scope.forget(&key);
         scope.access_control.wake(&key);
         return Ok(Action::await_change());
+    }
+    if let Err(problem) = supported_versions::check_running(cluster) {
+        scope.brokers.forget(&key);
+        let before = cluster.status.clone().unwrap_or_default();
+        let after = failure_status::invalid(cluster, &[problem], scope.now());
+        status_and_events::write(scope, cluster, &before, &after).await?;
+        return Ok(Action::requeue(INVALID));
     }
     if orphans::adopt_all(scope, &key, cluster).await {
         return Ok(Action::requeue(NEXT_STEP));
@@ -309,8 +316,6 @@ async fn apply_objects(
         trust: mounts::trust_anchors(authority),
         accepted: in_effect.serialized.clone(),
         existing_volume_size: lookup::volume_size(scope, cluster),
-        has_default_requests: lookup::has_default(scope, cluster, build::has_default_requests),
-        derives_workers: lookup::has_default(scope, cluster, build::derives_workers),
     };
     let resources = build::build(cluster, &facts);
     let mut outcome = apply::apply(scope, cluster, resources, in_effect.replaces_volumes).await;

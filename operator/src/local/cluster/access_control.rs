@@ -117,19 +117,10 @@ impl AccessControl {
     }
 
     /// Sends the records that were missing at the leader's last response.
-    pub(super) async fn push(
-        &mut self,
-        cluster: &ValidatedCluster,
-        desired: &Desired,
-        admin: &dyn BrokerAdmin,
-        brokers: &Brokers,
-    ) -> Pushed {
+    pub(super) async fn push(&mut self, admin: &dyn BrokerAdmin, brokers: &Brokers) -> Pushed {
         let observation = brokers.latest_statuses();
-        // Without a CA nothing was compiled, and the brokers keep their policy.
-        if self.driver.update_feature_level(&observation) && self.driver.compiled().is_some() {
-            self.compile(cluster, desired);
-        }
         let (endpoints, wanted) = (brokers.endpoints(), self.driver.revision());
+        self.driver.observe_leader(&observation);
         self.sync.sync_ownership(&mut self.driver, admin, &endpoints, &observation).await;
         let mut pushed = None;
         let is_behind =

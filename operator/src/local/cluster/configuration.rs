@@ -39,8 +39,6 @@ pub(super) struct Request<'a> {
     pub(super) listener_port_base: Option<u16>,
     /// Where clients connect.
     pub(super) client_address: ClientAddress,
-    /// Whether the broker binary includes the console.
-    pub(super) has_console: bool,
     /// Running brokers keep their ports without an availability check.
     pub(super) are_running: bool,
 }
@@ -96,16 +94,14 @@ pub(super) fn assign_ports(
             Some(port) => port,
             None => ports.allocate_any(Some(before.admin)).ok_or_else(none)?,
         };
-        if request.has_console {
-            let wanted = cluster.console.as_ref().and_then(|spec| spec.port?.try_into().ok());
-            let stays = is_unchanged("", wanted.unwrap_or(0));
-            let remembered = before.console.filter(|_| stays);
-            let port = remembered.and_then(keep).or_else(|| match wanted {
-                Some(wanted) => ports.add_listener(None, wanted),
-                None => ports.allocate_any(remembered),
-            });
-            assigned.console = Some(port.ok_or_else(none)?);
-        }
+        let wanted = cluster.console.as_ref().and_then(|spec| spec.port?.try_into().ok());
+        let stays = is_unchanged("", wanted.unwrap_or(0));
+        let remembered = before.console.filter(|_| stays);
+        let port = remembered.and_then(keep).or_else(|| match wanted {
+            Some(wanted) => ports.add_listener(None, wanted),
+            None => ports.allocate_any(remembered),
+        });
+        assigned.console = Some(port.ok_or_else(none)?);
         record.ports.insert(name, assigned);
     }
     Ok(())

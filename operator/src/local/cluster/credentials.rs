@@ -9,7 +9,7 @@ use kube::ResourceExt as _;
 use operator_api::user::CertificateReport;
 use operator_api::{AccessObject as _, MqttUser};
 use operator_core::backup::IdentityImport;
-use operator_core::policy::{Problem, ProblemReason, UserCredential};
+use operator_core::policy::{Problem, UserCredential};
 use operator_core::user::orphaned::{Orphans, restored_by};
 use operator_core::user::rotation::expire_overlap;
 use operator_core::user::stale_credentials::SecretChange;
@@ -37,14 +37,6 @@ pub(super) struct Credentials {
     user: Arc<MqttUser>,
     given: Option<GivenSecret>,
     uri: String,
-    overlap_obstacle: Option<ProblemReason>,
-}
-
-impl Credentials {
-    /// Whether a rotation could start or wait now, unlike when they were issued.
-    fn has_other_obstacle(&self, obstacle: Option<ProblemReason>) -> bool {
-        self.user.spec.password_rotation.is_some() && self.overlap_obstacle != obstacle
-    }
 }
 
 /// The inputs for generating credentials.
@@ -60,8 +52,6 @@ pub(super) struct Request<'a> {
     pub(super) revoked: &'a List,
     /// The credentials of deleted users.
     pub(super) orphans: &'a Orphans,
-    /// Why no password rotation can start, if none can.
-    pub(super) overlap_obstacle: Option<ProblemReason>,
     pub(super) progress: Progress,
     /// Called with the result of each check of a user's Secret.
     pub(super) on_checked: &'a dyn Fn(&MqttUser, SecretChange<'_>),
@@ -90,12 +80,11 @@ impl AllCredentials {
         self.expire_all();
     }
 
-    /// Whether a rotation may start, or a previous password has reached its deadline.
-    pub(super) fn has_due_rotation(&self, obstacle: Option<ProblemReason>, now: Timestamp) -> bool {
+    /// Whether a previous password has reached its deadline.
+    pub(super) fn has_due_rotation(&self, now: Timestamp) -> bool {
         self.known.values().any(|it| {
-            it.has_other_obstacle(obstacle)
-                || matches!(it.credential, UserCredential::Rotating(..))
-                    && it.renew_at.is_some_and(|at| at <= now)
+            matches!(it.credential, UserCredential::Rotating(..))
+                && it.renew_at.is_some_and(|at| at <= now)
         })
     }
 
@@ -140,7 +129,6 @@ impl AllCredentials {
                 is_same_authority
                     && Arc::ptr_eq(&known.user, user)
                     && known.uri == uri
-                    && !known.has_other_obstacle(request.overlap_obstacle)
                     && known.given.as_ref().map(Arc::as_ptr) == given.as_ref().map(Arc::as_ptr)
                     && known.renew_at.is_none_or(|at| now < at)
             });
@@ -177,7 +165,6 @@ fn issue_credentials(
         uri,
         existing: existing.as_ref(),
         revoked: request.revoked,
-        overlap_obstacle: request.overlap_obstacle,
     };
     let entry = user.given_secret().map(|named| match &given {
         Some(given) => given_entry(user, &named.name, &given.1),
@@ -222,14 +209,5 @@ fn issue_credentials(
         );
     }
     let (user, uri) = (Arc::clone(user), uri.to_owned());
-    Credentials {
-        credential,
-        problem,
-        certificate,
-        renew_at,
-        user,
-        given,
-        uri,
-        overlap_obstacle: request.overlap_obstacle,
-    }
+    Credentials { credential, problem, certificate, renew_at, user, given, uri }
 }

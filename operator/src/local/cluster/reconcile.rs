@@ -7,7 +7,7 @@ use operator_api::AccessObject as _;
 use operator_api::cluster::AuthenticationMethod;
 use operator_core::balance::BalanceInput;
 use operator_core::cluster::{
-    ClusterFacts, Problem, ProblemReason, ValidatedCluster, has_console, validate,
+    ClusterFacts, Problem, ProblemReason, ValidatedCluster, supported_versions, validate,
 };
 use operator_core::membership::{self, Step};
 use operator_core::rollout::{NextStep, RolloutTarget};
@@ -56,8 +56,7 @@ impl ClusterTask {
         self.copy_integration_secrets(&cluster).await;
         self.brokers.start(&launch_options(&self.platform, &self.namespace));
         let Some(admin) = self.admin.clone() else { return AT_REST };
-        let pushed =
-            self.access_control.push(&cluster, &self.desired, &*admin, &self.brokers).await;
+        let pushed = self.access_control.push(&*admin, &self.brokers).await;
         self.platform.metrics.count_records_sent(pushed.upserts, pushed.removals);
         self.brokers.poll_statuses(&*admin).await;
         let is_enforced =
@@ -98,7 +97,7 @@ impl ClusterTask {
         }
     }
 
-    /// Adopts the latest spec. The error lists the parts that are not applied.
+    /// Adopts the latest spec. The error says why it is not applied.
     fn accept_spec(&mut self) -> Result<(), Vec<Problem>> {
         let manifest = self.manifest();
         let internal = |message: String| vec![Problem::new(ProblemReason::InvalidValue, message)];
@@ -118,6 +117,8 @@ impl ClusterTask {
             has_parent_ca: authority.is_some_and(|it| !operator_pki::has_intermediates(&it.1)),
             ..ClusterFacts::default()
         };
+        supported_versions::check_wanted(&manifest.spec.version)
+            .map_err(|problem| vec![problem])?;
         let mut cluster = validate(&manifest, &facts)?;
         self.begin_reconcile(&cluster).check_secrets()?;
         if let Some(reverted) = self.accept_or_roll_back(&manifest) {
@@ -125,12 +126,11 @@ impl ClusterTask {
         }
         let further = &manifest.spec.tls.subject_alt_names;
         cluster.server_names = certificates::server_names(self.platform.client_address, further);
-        let held_back = cluster.hold_back(&self.rollout_history());
         let replicas = self.replicas_to_run(&cluster);
         self.configure(&cluster, replicas)
             .map_err(|message| vec![Problem::new(ProblemReason::InvalidConfiguration, message)])?;
         self.cluster = Some(cluster);
-        held_back.map_or(Ok(()), |problem| Err(vec![problem]))
+        Ok(())
     }
 
     /// The number of brokers that should be running now.
@@ -164,7 +164,6 @@ impl ClusterTask {
             scoped_name: &self.scoped_name,
             listener_port_base: platform.listener_port_base,
             client_address: platform.client_address,
-            has_console: has_console(&platform.version),
             are_running: self.brokers.is_any_running(),
         };
         let before = record.clone();
@@ -194,8 +193,7 @@ impl ClusterTask {
     /// Renews certificates and credentials if due, and recompiles the access policy if changed.
     async fn refresh_access_control(&mut self, cluster: &ValidatedCluster) {
         let is_due = self.certificates_at.is_none_or(|at| at.elapsed() >= CERTIFICATES_EVERY);
-        let overlap_obstacle = self.access_control.driver().overlap_obstacle();
-        if !is_due && !self.access_control.credentials.has_due_rotation(overlap_obstacle, now()) {
+        if !is_due && !self.access_control.credentials.has_due_rotation(now()) {
             return;
         }
         let is_new = self.certificates_at.replace(Instant::now()).is_none();
@@ -215,7 +213,6 @@ impl ClusterTask {
             uris: (&uris.0, &uris.1),
             revoked: &self.known_revocations(),
             orphans: &self.orphans,
-            overlap_obstacle,
             progress: Progress::start(&self.platform.console, &self.scoped_name),
             on_checked: &|user, look| {
                 // Issuers are ignored here, so no key is pinned.

@@ -125,8 +125,7 @@ impl ClusterTask {
         if let Some(source) = source
             && let Some(broker) = self.brokers.endpoint(&source.broker).cloned()
         {
-            let can_revoke = self.access_control.driver().can_revoke();
-            let pending = if can_revoke { self.pending_revocations() } else { Vec::new() };
+            let pending = self.pending_revocations();
             if !pending.is_empty() && add_revocations(admin, &broker, &pending).await.is_ok() {
                 // If removal fails, the next reconcile repeats the revocation, which is idempotent.
                 let _ = std::fs::remove_file(self.revocation_file(PENDING));
@@ -139,7 +138,7 @@ impl ClusterTask {
                     self.revoke_keys();
                 }
             }
-            if can_revoke && self.revocations.replica.list().fingerprint() == source.list_version {
+            if self.revocations.replica.list().fingerprint() == source.list_version {
                 self.merge_saved_list(admin, &broker).await;
             }
         }

@@ -32,8 +32,6 @@ impl ClusterTask {
     pub(super) fn accept_or_roll_back(&mut self, manifest: &MqttCluster) -> Option<MqttCluster> {
         let mut history = self.rollout_history();
         history.accept_spec(&manifest.spec);
-        history
-            .adopt_new_defaults(&manifest.spec, self.record.as_ref().is_none_or(|it| it.founded));
         self.save_history(&history);
         history.is_rolled_back().then(|| history.with_last_good_release(manifest))
     }
@@ -68,10 +66,6 @@ impl ClusterTask {
     pub(super) fn record_decision(&mut self, decision: &Decision) -> bool {
         let is_changed =
             self.rollout_history().is_rolled_back() != decision.history.is_rolled_back();
-        // The new feature level may support fields that were deferred.
-        let is_level_new =
-            self.rollout_history().last_good_level() != decision.history.last_good_level();
-        self.is_desired_new |= is_level_new && !self.problems.is_empty();
         self.save_history(&decision.history);
         if is_changed {
             self.is_desired_new = true;

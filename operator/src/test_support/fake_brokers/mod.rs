@@ -29,7 +29,7 @@ impl FakeBrokers {
         let broker = |at: usize| Broker {
             node_id: NodeId(at as u64 + 1),
             is_up: true,
-            version: "0.1.0".to_owned(),
+            version: "0.4.0".to_owned(),
             applied: RecordSet::default(),
             lag: 0,
             lag_after_change: 0,
@@ -59,7 +59,7 @@ impl FakeBrokers {
                 orphans: Vec::new(),
                 dormant_subscriptions: 0,
                 health: Default::default(),
-                feature_level: 1,
+                feature_level: 10,
                 integration: IntegrationStatus {
                     state: IntegrationState::Running,
                     connected: Some(true),
@@ -109,7 +109,7 @@ impl FakeBrokers {
         cluster_id.clone_into(&mut self.lock().cluster_id);
     }
 
-    /// Sets the cluster's feature level, which is initially 1.
+    /// Sets the cluster's feature level, which is initially 10.
     pub fn set_feature_level(&self, level: u32) {
         self.lock().feature_level = level;
     }
@@ -230,7 +230,7 @@ impl FakeBrokers {
         self.lock().foreign = keys.to_vec();
     }
 
-    /// The last provenance of a record. Brokers below feature level 4 keep none.
+    /// The last provenance of a record.
     #[must_use]
     pub fn provenance(&self, key: &RecordKey) -> Option<Provenance> {
         self.lock().provenance.get(key).cloned()

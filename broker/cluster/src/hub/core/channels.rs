@@ -2,7 +2,6 @@
 
 use std::collections::BTreeSet;
 
-use broker_core::cluster_state::Feature;
 use broker_core::interest::PeerReach;
 use broker_core::types::{Millis, NodeId};
 
@@ -22,15 +21,9 @@ impl<E: Environment> HubState<E> {
 
     /// Resends the kept batches on a new link, ahead of every frame that relies on their arrival.
     pub(super) fn resume_channel(&mut self, now: Millis, node: NodeId) {
-        if self.transport.knows(node, Feature::ReliableLinks.level()) {
-            self.open_channel(now, node).set_linked(now, true);
-            self.send_heartbeat(now, node);
-            self.send_kept(node);
-        } else if let Some(mut channel) = self.channels.remove(&node) {
-            // The peer was rolled back to an older version.
-            self.interest.set_reach(node, PeerReach::Lost);
-            self.discard(node, channel.is_peer_serving(), &channel.give_up());
-        }
+        self.open_channel(now, node).set_linked(now, true);
+        self.send_heartbeat(now, node);
+        self.send_kept(node);
     }
 
     /// Sends the batches that are due, and slows publishers while any buffer is full.
@@ -98,12 +91,10 @@ impl<E: Environment> HubState<E> {
     /// side of a broken link that is fenced: the other side's subscribers then still need its batches.
     pub(in crate::hub) fn poll_channels(&mut self, is_serving: bool, is_sound: bool) {
         let now = self.clock.now();
-        if self.raft.as_ref().is_some_and(|it| it.state().has_feature(Feature::ReliableLinks)) {
-            // A member that this process has never reached may have subscribers too.
-            for node in self.departures.members().clone() {
-                if node != self.this {
-                    self.open_channel(now, node);
-                }
+        // A member that this process has never reached may have subscribers too.
+        for node in self.departures.members().clone() {
+            if node != self.this {
+                self.open_channel(now, node);
             }
         }
         let unreachable = self.member_channels().filter(|(_, it)| it.is_unreachable(now));
@@ -149,15 +140,12 @@ impl<E: Environment> HubState<E> {
             !channel.is_reachable(now) && !is_fenced(*node) && !is_lost(*node)
         });
         let longest = missing.map(|(_, channel)| channel.down_millis(now)).max();
-        // A leader of an older version gives no verdict.
-        let decides = |leader| leader == self.this || self.channels.contains_key(&leader);
-        let is_awaiting = longest.is_some() && self.leadership.leader.is_none_or(decides);
         let is_cut_off = longest >= Some(FENCE_MILLIS) && is_fenced(self.this);
         self.has_gap = (self.has_gap || is_cut_off) && has_clients;
         match () {
             () if is_cut_off => LinkHealth::CutOff,
             () if self.has_gap => LinkHealth::MissedMessages,
-            () if is_awaiting => LinkHealth::AwaitingPeer,
+            () if longest.is_some() => LinkHealth::AwaitingPeer,
             () => LinkHealth::Healthy,
         }
     }

@@ -1,10 +1,8 @@
 //! Forwards messages from local workers to peers, and from peers to local workers.
 
 use broker_core::client_id_claims::WorkerIndex;
-use broker_core::cluster_state::Feature;
 use broker_core::forward_batch_format::{
-    NUMBERS_LEVEL, is_shared_batch, push_record, push_record_at, read_batch, read_records,
-    without_numbers,
+    is_shared_batch, push_record, push_record_at, read_batch, read_records,
 };
 use broker_core::interest::{Destination, FilterTable};
 use broker_core::types::{Millis, NodeId, QoS};
@@ -12,7 +10,6 @@ use bytes::Bytes;
 
 use super::super::channel::{BUFFER_BYTES_MAX, Undelivered};
 use super::super::counters::HubCounters;
-use super::super::wire;
 use super::HubState;
 use crate::Environment;
 use crate::inter_thread::ToWorker;
@@ -29,7 +26,7 @@ impl<E: Environment> HubState<E> {
             return;
         };
         let Some(channel) = self.channels.get_mut(&node).filter(|it| !it.is_given_up()) else {
-            return self.forward_once(node, batch);
+            return self.drop_batch(node, batch);
         };
         let keeps_up = channel.bytes() < BUFFER_BYTES_MAX / 2;
         if !(channel.is_linked() && keeps_up || needs_acknowledgement(&batch)) {
@@ -38,20 +35,6 @@ impl<E: Environment> HubState<E> {
         channel.push(&batch);
         self.count_forwarded(&batch);
         self.send_kept(node);
-    }
-
-    /// Forwards to an older broker, which acknowledges nothing.
-    fn forward_once(&mut self, node: NodeId, batch: Vec<u8>) {
-        let batch = match self.transport.knows(node, NUMBERS_LEVEL) {
-            true => batch,
-            false => without_numbers(&batch),
-        };
-        let may_send = !self.channels.contains_key(&node)
-            && (self.transport.has_space(node) || needs_acknowledgement(&batch));
-        match may_send && self.transport.send(node, wire::PUBLISHES, &batch) {
-            true => self.count_forwarded(&batch),
-            false => self.drop_batch(node, batch),
-        }
     }
 
     fn count_forwarded(&self, batch: &[u8]) {
@@ -104,13 +87,11 @@ impl<E: Environment> HubState<E> {
     }
 
     /// Sends a peer's batch to the workers that may have a subscriber.
-    pub(super) fn deliver(&mut self, from: NodeId, batch: Bytes) {
+    fn deliver(&mut self, from: NodeId, batch: Bytes) {
         HubCounters::add(&self.counters.received_batches, 1);
         HubCounters::add(&self.counters.received_bytes, batch.len());
         if is_shared_batch(&batch) {
-            let exchanges = self.transport.knows(from, Feature::TurnExchange.level());
-            return self
-                .deliver_shared(self.interest.destination(from).filter(|_| exchanges), &batch);
+            return self.deliver_shared(self.interest.destination(from), &batch);
         }
         let workers = 0..self.outboxes.len();
         let subscribed =

@@ -7,7 +7,7 @@ use broker_core::session::HandoverItem;
 use broker_core::types::{Millis, NodeId};
 
 use super::super::counters::HubCounters;
-use super::super::wire::{BacklogFrame, PeerMessage, REMAINDER_LEVEL};
+use super::super::wire::{BacklogFrame, PeerMessage};
 use super::HubState;
 use crate::Environment;
 use crate::inter_thread::{ToWorker, WorkerId};
@@ -96,15 +96,11 @@ impl<E: Environment> HubState<E> {
             Some(BacklogHolder::Worker(worker)) => {
                 self.reply_to_worker(worker, ToWorker::RequestRemainder { claim })
             }
-            Some(BacklogHolder::Node(node)) if self.transport.knows(node, REMAINDER_LEVEL) => {
+            Some(BacklogHolder::Node(node)) if self.linked.contains(&node) => {
                 self.send_to_peer(node, &PeerMessage::Remainder(BacklogFrame::Fetch { claim }));
             }
-            // Older brokers keep no backlog.
             Some(BacklogHolder::Node(_)) => {
-                self.abandon_backlog(
-                    claim,
-                    "the previous broker is unreachable or runs an older version",
-                );
+                self.abandon_backlog(claim, "the previous broker is unreachable ");
             }
             None => self.abandon_backlog(claim, "the previous owner is no longer known"),
         }

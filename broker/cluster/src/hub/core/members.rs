@@ -2,7 +2,6 @@
 
 use std::collections::BTreeSet;
 
-use broker_core::cluster_state::Feature;
 use broker_core::types::NodeId;
 
 use super::HubState;
@@ -19,8 +18,7 @@ impl<E: Environment> HubState<E> {
         if let Some(arbiter) = &mut self.arbiter {
             arbiter.on_node_up(node);
         }
-        let is_paced = self.transport.knows(node, Feature::PacedFilters.level());
-        if !self.interest.on_link_up(node, is_paced) {
+        if !self.interest.on_link_up(node) {
             tracing::error!(node_id = %node, "too many peers: not forwarding messages to this peer");
         }
         self.on_leader_changed(now);

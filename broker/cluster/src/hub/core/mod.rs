@@ -68,7 +68,7 @@ pub(super) struct HubState<E: Environment = Process> {
     /// Differs from that of every other process of this node.
     incarnation: u64,
     /// One for each peer that supports reliable forwarding.
-    channels: BTreeMap<NodeId, Channel>,
+    pub(super) channels: BTreeMap<NodeId, Channel>,
     /// Those of former members. A process that returns remembers the batch numbers and gaps.
     idle_channels: BTreeMap<NodeId, Channel>,
     /// The part of a heartbeat that is the same for all peers.
@@ -193,7 +193,6 @@ impl<E: Environment> HubState<E> {
     pub(super) fn handle_peer_frame(&mut self, from: NodeId, kind: u8, body: Bytes) {
         let now = self.clock.now();
         match kind {
-            wire::PUBLISHES => self.deliver(from, body),
             wire::NUMBERED => self.deliver_numbered(now, from, body),
             wire::PART => {
                 let whole = self.parts.entry(from).or_default();
@@ -348,9 +347,7 @@ impl<E: Environment> HubState<E> {
     fn send_from_arbiter(&mut self, now: Millis, node: NodeId, message: FromArbiter) {
         if node == self.this {
             self.claims.handle_arbiter(now, node, message);
-        } else if !matches!(message, FromArbiter::Entered { .. })
-            || self.has_report_flow_control(node)
-        {
+        } else {
             self.send_to_peer(node, &PeerMessage::FromArbiter(message));
         }
     }

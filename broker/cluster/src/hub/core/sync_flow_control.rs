@@ -1,8 +1,7 @@
 //! Sends local filters and claims with flow control, and removes stale ones, in batches.
 
 use broker_core::client_id_claims::{Arbiter, RetiredClaims};
-use broker_core::cluster_state::Feature;
-use broker_core::types::{Millis, NodeId};
+use broker_core::types::Millis;
 
 use super::HubState;
 use crate::Environment;
@@ -20,18 +19,13 @@ impl<E: Environment> HubState<E> {
         if let Some(leader) = self.claims.report_recipient()
             && (leader == self.this || self.transport.has_space(leader))
         {
-            self.claims.step(self.has_report_flow_control(leader));
+            self.claims.step();
         }
         if let Some(arbiter) = &mut self.arbiter {
             arbiter.step(now);
         }
         self.process_waiting_requests(now);
         self.retired.retain_mut(RetiredClaims::free_batch);
-    }
-
-    /// Whether report parts exchanged with `node` are acknowledged.
-    pub(super) fn has_report_flow_control(&self, node: NodeId) -> bool {
-        self.transport.knows(node, Feature::PacedReports.level())
     }
 
     /// Schedules the next batch, if there is one.

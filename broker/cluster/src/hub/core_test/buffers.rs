@@ -3,9 +3,9 @@
 use super::*;
 use crate::hub::channel::BUFFER_BYTES_MAX;
 
-/// Two hubs that resend, where worker 1 of A subscribes. Returns A's destination at B.
+/// Two hubs, where worker 1 of A subscribes. Returns A's destination at B.
 fn subscribed_pair() -> (Pair, Destination) {
-    let mut pair = Pair::at_level(FEATURE_LEVEL_MAX);
+    let mut pair = Pair::new();
     pair.subscribe(A, 1, 1, "a");
     (pair, Destination::new(WORKERS_MAX as u8).unwrap())
 }
@@ -41,16 +41,15 @@ async fn a_slow_worker_loses_only_qos_0() {
 }
 
 #[tokio::test]
-async fn a_lagging_peer_of_any_version_loses_only_qos_0() {
-    for mut pair in [Pair::new(), Pair::at_level(FEATURE_LEVEL_MAX)] {
-        pair.has_space.store(false, Relaxed);
-        let (destination, mut large) =
-            (Destination::new(WORKERS_MAX as u8).unwrap(), batch(QoS::AtLeastOnce));
-        large.resize(BUFFER_BYTES_MAX / 4, 0);
-        let batches = [large.clone(), large, batch(QoS::AtMostOnce), batch(QoS::AtLeastOnce)];
-        let mut core = lock(&pair.node(B).core);
-        core.handle_worker_messages(batches.map(|batch| ToHub::Forward { destination, batch }));
-        let reading = core.counters.read();
-        assert_eq!((reading.forwarded_batches, reading.dropped_slow_peer), (3, 1));
-    }
+async fn a_lagging_peer_loses_only_qos_0() {
+    let mut pair = Pair::new();
+    pair.has_space.store(false, Relaxed);
+    let (destination, mut large) =
+        (Destination::new(WORKERS_MAX as u8).unwrap(), batch(QoS::AtLeastOnce));
+    large.resize(BUFFER_BYTES_MAX / 4, 0);
+    let batches = [large.clone(), large, batch(QoS::AtMostOnce), batch(QoS::AtLeastOnce)];
+    let mut core = lock(&pair.node(B).core);
+    core.handle_worker_messages(batches.map(|batch| ToHub::Forward { destination, batch }));
+    let reading = core.counters.read();
+    assert_eq!((reading.forwarded_batches, reading.dropped_slow_peer), (3, 1));
 }

@@ -8,7 +8,6 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
 
 use broker_core::client_id_claims::{FromArbiter, ToArbiter};
-use broker_core::cluster_state::{FEATURE_LEVEL_MAX, Feature};
 use broker_core::codec::packet::{Publish, PublishProperties};
 use broker_core::engine::ClaimOutcome;
 use broker_core::forward_batch_format::{Address, Shared, encode_record, push_record};
@@ -41,15 +40,10 @@ type Frames = Arc<Mutex<VecDeque<(NodeId, NodeId, u8, Vec<u8>)>>>;
 struct Wire {
     from: NodeId,
     frames: Frames,
-    level: u16,
     has_space: Arc<AtomicBool>,
 }
 
 impl PeerTransport for Wire {
-    fn knows(&self, _node: NodeId, level: u16) -> bool {
-        level <= self.level
-    }
-
     fn send(&self, node: NodeId, kind: u8, body: &[u8]) -> bool {
         if node == UNLINKED {
             return false;
@@ -76,15 +70,11 @@ struct Pair {
 }
 
 impl Pair {
-    /// Two linked nodes, with A as leader. They exchange no heartbeats, which depend on the clock.
+    /// Two linked nodes, with A as leader.
     fn new() -> Self {
-        Self::at_level(Feature::ReliableLinks.level() - 1)
-    }
-
-    fn at_level(level: u16) -> Self {
         let frames = Frames::default();
         let has_space = Arc::new(AtomicBool::new(true));
-        let node = |id| Self::new_node(id, level, &frames, &has_space);
+        let node = |id| Self::new_node(id, &frames, &has_space);
         let mut pair = Self { nodes: [node(A), node(B)], frames, has_space };
         for (node, peer) in [(A, B), (B, A)] {
             lock(&pair.node(node).core).on_link_up(peer);
@@ -95,12 +85,7 @@ impl Pair {
         pair
     }
 
-    fn new_node(
-        id: NodeId,
-        level: u16,
-        frames: &Frames,
-        has_space: &Arc<AtomicBool>,
-    ) -> (NodeId, Node) {
+    fn new_node(id: NodeId, frames: &Frames, has_space: &Arc<AtomicBool>) -> (NodeId, Node) {
         let (handles, inboxes): (Vec<_>, Vec<_>) = (0..WORKERS)
             .map(|number| {
                 let (inbox, receiver) = mpsc::channel(QUEUE);
@@ -112,7 +97,7 @@ impl Pair {
             })
             .unzip();
         let carrier =
-            Wire { from: id, frames: Arc::clone(frames), level, has_space: Arc::clone(has_space) };
+            Wire { from: id, frames: Arc::clone(frames), has_space: Arc::clone(has_space) };
         let core = HubState::new(CoreParts {
             this: id,
             start: 1,
@@ -145,8 +130,21 @@ impl Pair {
         self.deliver_frames();
     }
 
+    /// The worker's next message. It applies updates of its peers' reachability by itself.
     fn received(&mut self, id: NodeId, worker: u8) -> Option<ToWorker> {
-        self.node(id).inboxes[usize::from(worker)].try_recv().ok()
+        loop {
+            match self.node(id).inboxes[usize::from(worker)].try_recv().ok()? {
+                ToWorker::InterestUpdate { update, changes, .. }
+                    if matches!(*changes, [RemoteInterest::Peers { .. }]) =>
+                {
+                    self.handle_worker(
+                        id,
+                        ToHub::InterestApplied { worker: WorkerId(worker), update },
+                    );
+                }
+                message => return Some(message),
+            }
+        }
     }
 
     fn claim(&mut self, id: NodeId, worker: u8, connection: u64) {
@@ -297,10 +295,11 @@ async fn group_messages_go_to_the_worker_of_the_selected_member() {
 }
 
 #[tokio::test]
-async fn a_group_message_for_an_unreachable_peer_is_returned() {
+async fn a_group_message_for_a_peer_that_was_given_up_is_returned() {
     let mut pair = Pair::new();
     lock(&pair.node(B).core).on_link_up(UNLINKED);
     lock(&pair.node(B).core).on_link_down(UNLINKED);
+    lock(&pair.node(B).core).channels.get_mut(&UNLINKED).unwrap().give_up();
     let destination = Destination::new(WORKERS_MAX as u8 + 1).unwrap();
     for batch in [shared_batch([1]), batch(QoS::AtLeastOnce)] {
         pair.handle_worker(B, ToHub::Forward { destination, batch });
@@ -411,6 +410,7 @@ async fn claims_of_a_member_without_a_link_are_kept() {
 #[tokio::test]
 async fn a_worker_that_is_slow_gets_its_messages_in_order_later() {
     let mut pair = Pair::new();
+    assert!((0..WORKERS).all(|worker| pair.received(A, worker).is_none()));
     for seq in 1..=3 * QUEUE as u64 {
         pair.subscribe(A, 1, seq, &format!("f/{seq}"));
     }

@@ -13,7 +13,7 @@ fn a_large_filter_set_is_paced_by_link_capacity_and_the_peer_knows_it_is_incompl
     let (worker, changes) = (WorkerId(0), (0..20).map(added).collect());
     pair.handle_worker(A, ToHub::Interest { worker, seq: InterestSeq(1), changes });
     // B restarts, and A's link accepts one frame at a time.
-    pair.nodes[1] = Pair::new_node(B, Feature::PacedFilters.level(), &pair.frames, &pair.has_space);
+    pair.nodes[1] = Pair::new_node(B, &pair.frames, &pair.has_space);
     lock(&pair.node(B).core).on_link_up(A);
     pair.deliver_frames();
     pair.has_space.store(false, Relaxed);

@@ -2,7 +2,6 @@
 
 use std::collections::VecDeque;
 use std::io;
-use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex};
 
 use broker_core::message_store::ReadAt;
@@ -24,8 +23,6 @@ pub(super) struct SegmentFiles {
     path: DiskPath,
     /// Kept open, because running out of descriptors would otherwise count as a failed fsync.
     directory: Box<dyn File>,
-    /// Whether new records have salted checksums.
-    pub(super) are_salted: AtomicBool,
     open: Mutex<VecDeque<(u64, Arc<dyn File>)>>,
 }
 
@@ -53,7 +50,6 @@ impl SegmentFiles {
         Ok(Self {
             path: path.clone(),
             directory: path.open(OpenMode::Read)?,
-            are_salted: AtomicBool::default(),
             open: Mutex::default(),
         })
     }

@@ -75,24 +75,16 @@ impl Segments {
         mut file: Box<dyn NewSnapshot>,
     ) -> io::Result<SnapshotContent> {
         let blocks = state.write_local(&mut file)?;
-        if state.has_links() {
-            // Release the chunks that references keep first, or erased ones would count as alive.
-            self.move_blocks(&blocks, |it| it.placement().is_none() && !it.is_in_memory())?;
-        }
+        // Release the chunks that references keep first, or erased ones would count as alive.
+        self.move_blocks(&blocks, |it| it.placement().is_none() && !it.is_in_memory())?;
         let (sparse, has_more) = self.seal_sparse(&blocks, moment);
         // This also frees an earlier snapshot that messages are read from.
-        let is_outside = |block: &Block| {
-            block.placement().is_none() && (state.has_links() || !block.is_in_memory())
-        };
-        let moved = self.move_blocks(&blocks, is_outside);
-        let has_space =
-            if state.has_links() { moved.map(|()| true) } else { succeeded_unless_full(moved) }?;
+        self.move_blocks(&blocks, |it| it.placement().is_none())?;
         let is_replaced = |id| sparse.contains(&id) || self.damage.contains(id);
         let is_sparse = |block: &Block| block.placement().is_some_and(|at| is_replaced(at.segment));
-        let has_space = has_space && succeeded_unless_full(self.move_blocks(&blocks, is_sparse))?;
-        self.is_compacting.store(has_more && has_space && state.has_links(), Relaxed);
-        let _kept =
-            state.has_links().then(|| self.write_manifest(&blocks, &mut file)).transpose()?;
+        let has_space = succeeded_unless_full(self.move_blocks(&blocks, is_sparse))?;
+        self.is_compacting.store(has_more && has_space, Relaxed);
+        let _kept = self.write_manifest(&blocks, &mut file)?;
         self.attach_segments(file.finish().map_err(into_io)?)
     }
 

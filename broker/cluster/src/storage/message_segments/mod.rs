@@ -16,7 +16,6 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::{Arc, Mutex};
 
-use broker_core::cluster_state::Feature;
 use broker_core::message_store::{Cache, FileRange, MessageStore, StoredMessage};
 use broker_core::router::Message;
 use broker_process::poison_free_lock::lock;
@@ -93,11 +92,6 @@ impl Segments {
             is_snapshot_requested,
             snapshot_requested,
         })
-    }
-
-    /// Selects the format of new records.
-    pub(crate) fn set_feature_level(&self, level: u16) {
-        self.files.are_salted.store(Feature::SaltedSegments.is_enabled_at(level), Relaxed);
     }
 
     /// Memory and disk usage.

@@ -153,9 +153,7 @@ impl Table {
             self.last_id
         });
         self.active = Some(id);
-        if self.files.are_salted.load(Relaxed) {
-            extent.salt(id, self.row(id).bytes);
-        }
+        extent.salt(id, self.row(id).bytes);
         let offset = self.append(id, extent.bytes())?;
         self.stats.spilled_bytes.fetch_add(extent.bytes().len() as u64, Relaxed);
         block.move_to(&extent, Arc::<Segment>::clone(&self.row(id).segment), offset);

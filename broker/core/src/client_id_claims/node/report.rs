@@ -34,7 +34,7 @@ impl<S> NodeClaims<S> {
         if self.reachable_leader().is_some() {
             self.report = Report { next: Some(Bound::Unbounded), ..Report::default() };
             self.invalidate_requests();
-            self.step(true);
+            self.step();
         }
     }
 
@@ -45,15 +45,15 @@ impl<S> NodeClaims<S> {
         has_steps.then(|| self.reachable_leader()).flatten().map(|(leader, _)| leader)
     }
 
-    /// Sends the next report part and a batch of requests. With `is_paced`, each part waits for the
+    /// Sends the next report part and a batch of requests. Each part waits for the
     /// leader to acknowledge the previous one.
-    pub fn step(&mut self, is_paced: bool) {
+    pub fn step(&mut self) {
         let Some((_, term)) = self.reachable_leader() else { return };
         // Otherwise the arbiter would revoke the claims that replaced them.
         if !self.report_releases() {
             return;
         }
-        if !(is_paced && self.report.awaits_ack) {
+        if !self.report.awaits_ack {
             self.send_report_part(term);
         }
         for _ in 0..STEP_CLAIMS_MAX {

@@ -12,7 +12,6 @@ use broker_policy::realm::login_name;
 use super::durable::{CommitLevel, Completion, ProposalResult, RaftAccess, needs_retry};
 use super::split_borrows::{Devices, Lookups};
 use super::{Engine, EngineConfig};
-use crate::cluster_state::Feature;
 use crate::connection::{Connection, PendingConnect};
 use crate::connection_history::truncate;
 use crate::retained::RetainedSource;
@@ -39,8 +38,6 @@ pub(super) struct DeviceReporter {
     proposed_at: Millis,
     /// Disconnects whose proposals failed.
     retries: Vec<DeviceReport>,
-    /// When this engine first found the registry enabled. Earlier connections were not reported.
-    enabled_at: Option<Millis>,
     /// Connections since this time were not reported, because the disks are full.
     disk_low_since: Option<Millis>,
     /// The time of the last erasure of a user.
@@ -85,7 +82,7 @@ impl RaftAccess {
     /// The replicated state, if the registry is enabled.
     #[inline]
     pub(super) fn device_registry(&self, config: &EngineConfig) -> Option<&Arc<ReplicatedState>> {
-        self.store().filter(|store| store.registers_devices(config.devices.enabled))
+        self.store().filter(|_| config.devices.enabled == Some(true))
     }
 
     /// Makes presence changes reach this broker if one of these filters receives them.
@@ -152,7 +149,7 @@ impl Devices<'_> {
         let session = self.sessions.get(connection.session?)?;
         let rotated = u8::from(session.identity.has_rotated) * ConnectionInfo::ROTATED;
         let activity = self.durable.devices.activity.get(connection.session?);
-        let is_assigned = activity.is_some_and(|it| it.has_assigned_id) && self.tracks_activity();
+        let is_assigned = activity.is_some_and(|it| it.has_assigned_id);
         let info = ConnectionInfo {
             claim: session.claim,
             connected_at: connection.connected_at,
@@ -184,12 +181,7 @@ impl Devices<'_> {
     ) -> bool {
         let Some(slot) = self.connections.get(id).and_then(|it| it.session) else { return false };
         self.durable.devices.activity.reset(slot);
-        let is_enabled = self.durable.device_registry(self.config).is_some();
-        let may_be_enabled = || {
-            self.config.devices.enabled != Some(false)
-                && self.durable.store().is_some_and(|it| !it.has_feature(Feature::DeviceRegistry))
-        };
-        if !is_enabled && !may_be_enabled() {
+        if self.durable.device_registry(self.config).is_none() {
             return false;
         }
         self.start_reconciling(now);
@@ -201,7 +193,7 @@ impl Devices<'_> {
         // With a persistent session, a client can return under its assigned ID.
         self.durable.devices.activity.of(slot).has_assigned_id =
             (pending.is_client_id_assigned || is_plugin) && pending.session_expiry_seconds == 0;
-        let Some((_, session, connection)) = self.device_info(id).filter(|_| is_enabled) else {
+        let Some((_, session, connection)) = self.device_info(id) else {
             return false;
         };
         let expiry_seconds =
@@ -233,13 +225,11 @@ impl Devices<'_> {
             return false;
         };
         let (slot, last_seen) = (state.session, state.last_received);
-        let enabled_at = self.durable.devices.enabled_at;
-        let may_be_unknown = enabled_at.is_none_or(|at| connection.connected_at <= at);
         let reason = reason.to_owned();
         // The process may exit before the next batch.
         let is_shutdown = reason == "server_shutting_down";
         let change =
-            DeviceChange::Disconnected { connection, last_seen, at, reason, may_be_unknown };
+            DeviceChange::Disconnected { connection, last_seen, at, reason, may_be_unknown: false };
         let Some(mut report) = device_report(session, change) else { return false };
         let (client_id, username) = (report.client_id.as_str(), report.username.as_deref());
         if self.durable.devices.disk_low_since.is_some_and(|since| since <= connection.connected_at)
@@ -270,7 +260,7 @@ impl Devices<'_> {
     /// Reports when a session's connection last published.
     fn report_published(&mut self, slot: SessionSlot, connected_at: Millis) {
         let at = self.durable.devices.activity.published_at(slot);
-        let session = self.sessions.get(slot).filter(|_| self.tracks_activity());
+        let session = self.sessions.get(slot);
         let change = DeviceChange::Published { connected_at, at };
         self.durable.devices.pending.extend(session.and_then(|it| device_report(it, change)));
     }
@@ -305,12 +295,11 @@ impl Devices<'_> {
         };
         let wait = Completion::Devices(reports.clone());
         self.durable.devices.batches_in_flight += 1;
-        let operation =
-            Operation::Devices(if delays != AlertDelays::default() && self.tracks_activity() {
-                DeviceOperation::ReportWithAlerts { worker, limits, delays, reports }
-            } else {
-                DeviceOperation::Report { worker, limits, reports }
-            });
+        let operation = Operation::Devices(if delays != AlertDelays::default() {
+            DeviceOperation::ReportWithAlerts { worker, limits, delays, reports }
+        } else {
+            DeviceOperation::Report { worker, limits, reports }
+        });
         self.durable.push_operation(&operation, wait, CommitLevel::Later);
     }
 

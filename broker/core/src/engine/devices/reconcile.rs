@@ -58,13 +58,7 @@ impl Devices<'_> {
     pub(super) fn start_reconciling(&mut self, now: Millis) {
         let Some(store) = self.durable.store() else { return };
         let disruptions = store.devices().disruptions();
-        let is_enabled = store.registers_devices(self.config.devices.enabled);
-        let reporter = &mut self.durable.devices;
-        let reconciler = &mut reporter.reconciler;
-        if is_enabled && reporter.enabled_at.is_none() {
-            reporter.enabled_at = Some(now);
-            reconciler.suspect_until = reconciler.due_at.map(|_| now);
-        }
+        let reconciler = &mut self.durable.devices.reconciler;
         if reconciler.due_at.is_none() {
             reconciler.due_at = Some(now.plus(CHECK_MILLIS));
             reconciler.heartbeat_at = now.plus(HEARTBEAT_MILLIS);

@@ -8,7 +8,6 @@ use broker_policy::realm::login_name;
 
 use super::activity::{Problem, REPEAT_MILLIS};
 use super::device_report;
-use crate::cluster_state::Feature;
 use crate::connection::{Connection, PauseReason};
 use crate::connection_history::truncate;
 use crate::engine::RejectedClient;
@@ -88,12 +87,6 @@ fn plain_rule(rule: &str) -> String {
 }
 
 impl Devices<'_> {
-    pub(super) fn tracks_activity(&self) -> bool {
-        self.durable
-            .device_registry(self.config)
-            .is_some_and(|it| it.has_feature(Feature::DeviceActivity))
-    }
-
     /// Whether the registry is enabled and has room on disk.
     fn records_refusals(&self) -> bool {
         self.durable.device_registry(self.config).is_some_and(|it| !it.is_disk_low())
@@ -116,12 +109,7 @@ impl Devices<'_> {
             return;
         }
         let (topic, rule) = (topic.map(|it| truncate(it).to_owned()), truncate(rule).to_owned());
-        let change = match self.tracks_activity() {
-            true => DeviceChange::Lost { at, reason, topic, rule },
-            // Nothing but a new connection would end it.
-            false if reason.priority() == 1 => return,
-            false => DeviceChange::Refused { at, kind: reason.kind(), topic, rule },
-        };
+        let change = DeviceChange::Lost { at, reason, topic, rule };
         let reporter = &mut self.durable.devices;
         reporter.refusals_in_batch += 1;
         reporter.has_problems = true;
@@ -224,7 +212,7 @@ impl Devices<'_> {
         let change = DeviceChange::Recovered { reason: problem.reason, until: now };
         let displaced =
             self.durable.devices.activity.of(slot).problem.take().and_then(|it| it.displaced);
-        let report = device_report(session, change).filter(|_| self.tracks_activity());
+        let report = device_report(session, change);
         self.durable.devices.pending.extend(report);
         let is_open = |it: &Problem| {
             self.connections.of_session(session).is_some_and(|on| !it.is_solved(now, session, on))

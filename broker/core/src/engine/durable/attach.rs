@@ -7,7 +7,6 @@ use super::super::{Claim, Effect, Engine};
 use super::outcomes::ProposalResult;
 use super::retry::PendingDetach;
 use super::{CommitLevel, Completion};
-use crate::cluster_state::Feature;
 use crate::codec::ReasonCode;
 use crate::codec::packet::Publish;
 use crate::connection::{Connections, PendingConnect, Stage, Will, slot_of};
@@ -83,10 +82,7 @@ impl Engine {
             will: will.as_ref().map(will_form),
             subscriptions,
         };
-        let operation = match self.durable.orders_by_claims() {
-            true => Operation::AttachClaimed { claim, attach },
-            false => Operation::Attach(attach),
-        };
+        let operation = Operation::AttachClaimed { claim, attach };
         let client_id = pending.client_id.clone();
         let attaching = PendingAttach { connection: id, client_id, claim };
         self.durable.push_operation(&operation, Completion::Attach(attaching), reach);
@@ -264,10 +260,7 @@ impl Proposals<'_> {
         self.propose_pending_detaches(&client_id);
         let name = client_id.as_str();
         self.durable.cancel_stranded_will(name, claim);
-        let operation = match self.durable.orders_by_claims() {
-            true => Operation::DiscardClaimed { claim, client_id: name },
-            false => Operation::Discard { client_id: name },
-        };
+        let operation = Operation::DiscardClaimed { claim, client_id: name };
         let attaching = PendingAttach { connection: id, client_id: client_id.clone(), claim };
         // The old session's will may need validation, which `AppliedHere` waits for.
         self.durable.push_operation(
@@ -300,11 +293,6 @@ impl RaftAccess {
     pub(in crate::engine) fn offline_sessions(&self) -> u32 {
         let count = self.get().map_or(0, |durable| durable.store.totals().offline.sessions);
         u32::try_from(count).unwrap_or(u32::MAX)
-    }
-
-    /// Whether the replicated state orders connections by their claims.
-    fn orders_by_claims(&self) -> bool {
-        self.get().is_some_and(|durable| durable.store.has_feature(Feature::Claims))
     }
 }
 

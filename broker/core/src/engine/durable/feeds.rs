@@ -5,7 +5,6 @@ use std::sync::Arc;
 
 use super::outcomes::ProposalResult;
 use super::{CommitLevel, Completion, DiskSpace, RaftAccess};
-use crate::cluster_state::Feature;
 use crate::codec::packet::Publish;
 use crate::connection::PauseReason;
 use crate::engine::Engine;
@@ -101,10 +100,7 @@ impl RaftAccess {
     /// Whether a feed not yet replicated to this node could accept client messages on the topic.
     #[cold]
     pub(in crate::engine) fn may_have_unknown_feed(&self, topic: &str) -> bool {
-        !topic.starts_with(EVENTS_PREFIX)
-            && self
-                .proposer_state()
-                .is_some_and(|durable| durable.store.has_feature(Feature::Feeds))
+        !topic.starts_with(EVENTS_PREFIX) && self.proposer_state().is_some()
     }
 
     /// Like [`Self::feeds_accept`], with the result cached in the route.

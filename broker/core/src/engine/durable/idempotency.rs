@@ -3,7 +3,6 @@
 use super::disk_pressure::DISK_FULL;
 use super::outcomes::ProposalResult;
 use super::{CommitLevel, Completion, RaftAccess};
-use crate::cluster_state::Feature;
 use crate::codec::ReasonCode;
 use crate::codec::packet::{Packet, Publish, PublishAck};
 use crate::connection::slot_of;
@@ -162,10 +161,4 @@ impl Outputs<'_> {
     }
 }
 
-impl RaftAccess {
-    /// Whether all brokers support idempotency keys.
-    pub(in crate::engine) fn supports_idempotency_keys(&self) -> bool {
-        self.proposer_state()
-            .is_some_and(|durable| durable.store.has_feature(Feature::IdempotencyKeys))
-    }
-}
+impl RaftAccess {}

@@ -5,7 +5,6 @@ use super::super::publish::{Publisher, expiry};
 use super::super::{EngineConfig, ProposalId};
 use super::{CommitLevel, Completion, DISK_FULL, DiskSpace, DurableRecipients};
 use crate::budget::Load;
-use crate::cluster_state::Feature;
 use crate::codec::ReasonCode;
 use crate::codec::packet::Publish;
 use crate::connection::slot_of;
@@ -175,8 +174,7 @@ impl Proposals<'_> {
 
     /// Mosquitto acknowledges a message that it cannot retain.
     fn rejects_atomically(&self) -> bool {
-        self.config.mqtt.profile != Profile::Mosquitto
-            && self.durable.store().is_some_and(|it| it.has_feature(Feature::RefusingQueues))
+        self.config.mqtt.profile != Profile::Mosquitto && self.durable.store().is_some()
     }
 
     fn completion_for(
@@ -256,12 +254,6 @@ impl Deliveries<'_> {
 }
 
 impl RaftAccess {
-    /// Whether all brokers can read a retained message that names its author.
-    pub(in crate::engine) fn supports_authors(&self) -> bool {
-        self.proposer_state()
-            .is_some_and(|durable| durable.store.has_feature(Feature::RetainedAuthors))
-    }
-
     /// The durable recipients to target if this node's view may be incomplete; otherwise `None`.
     #[inline]
     pub(in crate::engine) fn fallback_recipients(
@@ -271,8 +263,7 @@ impl RaftAccess {
     ) -> Option<DurableRecipients> {
         let durable = self.get().filter(|_| qos != QoS::AtMostOnce)?;
         let is_known = durable.store.is_confirmed_at(now);
-        let notes_served = durable.store.has_feature(Feature::PublishAnywhere);
-        (!is_known).then(|| DurableRecipients::for_all_shards(notes_served))
+        (!is_known).then(DurableRecipients::for_all_shards)
     }
 
     /// Proposes an acknowledged message for durable sessions, and retries until it is committed.
@@ -285,12 +276,8 @@ impl RaftAccess {
             return;
         }
         let (shards, groups, mut encoded) = (for_state.shards, for_state.group_forms(), Vec::new());
-        let operation = match self.has_work_queues() {
-            true => {
-                Operation::PublishAccepted { shards, groups, message: MessageForm::of(message) }
-            }
-            false => publish_operation(message, None, for_state, false, None),
-        };
+        let operation =
+            Operation::PublishAccepted { shards, groups, message: MessageForm::of(message) };
         if operation.encode(&mut encoded) {
             self.propose_accepted(encoded);
         }
@@ -298,7 +285,7 @@ impl RaftAccess {
 
     /// Gives a will shards, because only a reassigned message, which has none, may exceed every limit.
     pub(in crate::engine) fn limit_will(&self, for_state: &mut DurableRecipients) {
-        if self.get().is_some() && self.has_work_queues() && !for_state.is_empty() {
+        if self.get().is_some() && !for_state.is_empty() {
             for_state.shards = ALL_SHARDS;
         }
     }

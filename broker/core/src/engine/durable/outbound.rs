@@ -287,9 +287,7 @@ impl Proposals<'_> {
         let tail = (0..view.next_seq).rev().take_while(|seq| unsent.contains(seq));
         if let Some(first) = tail.last().filter(|first| seqs.iter().all(|seq| seq >= first)) {
             view.next_seq = first;
-        } else if self.durable.has_work_queues()
-            && let Some((client_id, attachment)) = self.sessions.durable_key(slot)
-        {
+        } else if let Some((client_id, attachment)) = self.sessions.durable_key(slot) {
             let session = SessionRef { client_id: &client_id, attachment };
             let operation = Operation::Requeue { session, seqs };
             self.durable.push_operation(&operation, Completion::Nothing, CommitLevel::Committed);

@@ -39,11 +39,10 @@ impl DurableRecipients {
         Self { shards, groups: None }
     }
 
-    /// Targets all shards, because this node may not know all sessions. `notes_served`: the
-    /// operation can list the groups that are already served.
-    pub(super) fn for_all_shards(notes_served: bool) -> Self {
-        let groups = || Box::new(Groups { choices: Vec::new(), served: Some(Vec::new()) });
-        Self { shards: ALL_SHARDS, groups: notes_served.then(groups) }
+    /// Targets all shards, because this node may not know all sessions.
+    pub(super) fn for_all_shards() -> Self {
+        let groups = Box::new(Groups { choices: Vec::new(), served: Some(Vec::new()) });
+        Self { shards: ALL_SHARDS, groups: Some(groups) }
     }
 
     /// Whether there is nothing to do.

@@ -10,7 +10,6 @@ use super::attach::{attach_failure, will_form};
 use super::outcomes::ProposalResult;
 use super::retry::needs_retry;
 use super::{CommitLevel, Completion, RaftAccess};
-use crate::cluster_state::Feature;
 use crate::codec::ReasonCode;
 use crate::connection::{Stage, Will, WillOwner};
 use crate::engine::close::WillAction;
@@ -162,7 +161,7 @@ impl Proposals<'_> {
         };
         let (store, worker, storage) =
             (&durable.store, durable.worker, durable.store.wills().storage());
-        if storage == WillStorage::StandAlone || !store.has_feature(Feature::KeptWills) {
+        if storage == WillStorage::StandAlone {
             return false;
         }
         let (client_id, claim) = (session.client_id.as_str(), session.claim);
@@ -220,7 +219,7 @@ impl RaftAccess {
     /// Cancels the will of a client that reconnects before its failed broker is declared dead. The
     /// session takeover would otherwise publish it.
     pub(super) fn cancel_stranded_will(&mut self, client_id: &str, claim: Claim) {
-        let store = self.session_store().filter(|store| store.has_feature(Feature::KeptWills));
+        let store = self.session_store();
         if let Some(attachment) =
             store.and_then(|store| store.sessions().stranded_will(client_id, claim))
         {

@@ -18,7 +18,6 @@ pub use message::{LOOP_GUARD_PROPERTY, needs_loop_guard};
 use super::durable::RaftAccess;
 use super::publish::broker_publish;
 use super::split_borrows::Feeds;
-use crate::cluster_state::Feature;
 use crate::connection::Connection;
 use crate::feed::Stamp;
 use crate::session::SessionSlot;
@@ -117,7 +116,6 @@ impl RaftAccess {
         [Event::Delivered, Event::Acked, Event::DeliveryDropped]
             .into_iter()
             .any(|it| self.wants_event(it))
-            && self.store().is_some_and(|it| it.has_feature(Feature::MessageAuthors))
     }
 
     #[cold]

@@ -7,7 +7,6 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use super::barrier::AfterBarrier;
-use crate::cluster_state::Feature;
 use crate::connection::PendingAcks;
 use crate::engine::close::WillAction;
 use crate::engine::durable::Completion;
@@ -101,8 +100,7 @@ impl Engine {
         };
         let (order, client_id) = (&mut self.order, session.client_id.clone());
         let until = connection.rate_limit.as_ref().map_or(now, |it| it.refilled_at());
-        let has_debt = until.since(now) > TAKEOVER_MILLIS_MAX
-            && self.durable.store().is_some_and(|it| it.has_feature(Feature::QuotaDebts));
+        let has_debt = until.since(now) > TAKEOVER_MILLIS_MAX && self.durable.store().is_some();
         if has_debt {
             let debt = Operation::QuotaDebt { client_id: client_id.as_str(), until };
             self.durable.push_operation(&debt, Completion::Nothing, CommitLevel::Committed);

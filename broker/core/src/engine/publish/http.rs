@@ -2,7 +2,6 @@
 //! is admitted as usual, but routed by the replicated state.
 
 use super::{AdmitResult, CONTROL_PREFIX};
-use crate::cluster_state::Feature;
 use crate::codec::ReasonCode;
 use crate::codec::packet::Publish;
 use crate::connection::slot_of;
@@ -62,9 +61,6 @@ impl Engine {
                     Some(_) if is_special => {
                         (ReasonCode::TopicNameInvalid, of_caller::TAKES_NO_KEY)
                     }
-                    Some(_) if !self.durable.supports_idempotency_keys() => {
-                        (ReasonCode::ImplementationSpecificError, of_caller::NEEDS_UPGRADE)
-                    }
                     Some(key) => return self.publish_keyed(now, id, session, &requested, key),
                     None => return self.process_publish(now, id, &requested),
                 }
@@ -120,11 +116,8 @@ impl Engine {
 impl Validation<'_> {
     /// Whether a QoS 0 message may have to be stored, so that the response must wait for its commit.
     fn needs_confirmation(&self, publish: &Publish<'_>) -> bool {
-        let Some(store) = self.durable.store() else { return false };
         // Validation may move the message to the topic of a stream, rule or bridge.
         let may_move = || self.durable.has_feeds() && self.validation.applies_to(publish.topic);
-        publish.qos == QoS::AtMostOnce
-            && store.has_feature(Feature::ConfirmedPublishes)
-            && (self.durable.feeds_accept(publish.topic) || may_move())
+        publish.qos == QoS::AtMostOnce && (self.durable.feeds_accept(publish.topic) || may_move())
     }
 }

@@ -175,7 +175,7 @@ impl Balancing<'_> {
     /// Proposes reassigning a busy durable member's unsent messages, and recording its window.
     fn reassign_durable_queue(&mut self, member: &LocalMember) -> Option<()> {
         let (slot, key) = (member.subscriber.session, &*member.key);
-        (self.durable.has_work_queues() && self.sessions.has_durable_pending(slot)).then_some(())?;
+        self.sessions.has_durable_pending(slot).then_some(())?;
         let (declined, keeps_order) = (
             DeclinedLimit::Rounds(self.membership().decline_rounds_max(key)),
             self.config.strategy_preserves_order(),
@@ -221,8 +221,7 @@ impl Balancing<'_> {
 
     /// Proposes reassigning the messages of an offline durable member, because this member is free.
     fn take_backlog(&mut self, now: Millis, member: &LocalMember, free_slots: usize) -> Option<()> {
-        let stored =
-            self.durable.session_store().filter(|_| self.durable.has_work_queues())?.sessions();
+        let stored = self.durable.session_store()?.sessions();
         let (key, keeps_order) = (&*member.key, self.config.strategy_preserves_order());
         let session = self.sessions.get(member.subscriber.session);
         let claim = Some(session.filter(|it| stored.has_free_slot(&it.client_id))?.claim);

@@ -5,7 +5,6 @@
 
 use std::sync::Arc;
 
-use crate::cluster_state::Feature;
 use crate::connection::{Connections, Declined};
 use crate::engine::durable::{DurableRecipients, RaftAccess};
 use crate::engine::outgoing::Outgoing;
@@ -43,9 +42,7 @@ impl Sharing<'_> {
     pub(in crate::engine) fn redispatch_declined(&mut self) {
         for _ in 0..self.connections.declined.len().max(TIMERS_PER_CALL_MAX) {
             let Some(declined) = self.connections.declined.pop_front() else { return };
-            if self.durable.has_work_queues()
-                && let Some(publish) = declined.message.as_publish()
-            {
+            if let Some(publish) = declined.message.as_publish() {
                 let mut route = self.router.take_route(publish.topic, self.sessions);
                 self.durable.refresh_subscribers(&mut route, publish.qos);
                 self.offer_to_next_member(
@@ -124,8 +121,4 @@ impl Sharing<'_> {
     }
 }
 
-impl RaftAccess {
-    pub(in crate::engine) fn has_work_queues(&self) -> bool {
-        self.store().is_none_or(|store| store.has_feature(Feature::WorkQueues))
-    }
-}
+impl RaftAccess {}

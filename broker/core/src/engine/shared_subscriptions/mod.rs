@@ -246,7 +246,7 @@ impl Sharing<'_> {
         let among = Candidates { durable: None, ..candidates };
         match (self.choose_member(now, among), candidates.durable) {
             (Some(choice), _) => self.deliver_to_member(now, outgoing, group, choice, 0),
-            (None, Some(known)) if group.denied > 0 && self.durable.has_work_queues() => {
+            (None, Some(known)) if group.denied > 0 => {
                 // Otherwise the local members would take it back from the state at once.
                 outgoing.stored_for.choose_member(
                     &share_tag::Offers::FIRST.tag(&known.key),

@@ -7,7 +7,6 @@ use std::sync::Arc;
 
 use super::send::SendResult;
 use super::{PASS_WORK, Reader, ReaderCompletion, Turn, WaitFor, item_cost, read_stream};
-use crate::cluster_state::Feature;
 use crate::engine::durable::{CommitLevel, Completion};
 use crate::engine::split_borrows::Streams;
 use crate::router::hash_topic;
@@ -228,9 +227,7 @@ impl Streams<'_> {
                 lease.step = Step::Ended(LeaseEnd::Done);
             }
         }
-        if !offsets.is_empty()
-            && self.durable.store().is_some_and(|store| store.has_feature(Feature::GroupBackoff))
-        {
+        if !offsets.is_empty() {
             let operation = Operation::Reading(ConsumerOperation::AcknowledgeLate(
                 of.selection.clone(),
                 offsets,

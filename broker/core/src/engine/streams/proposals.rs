@@ -3,7 +3,6 @@
 use std::borrow::Cow;
 
 use super::{Key, RETRY_MILLIS, Reader, Turn};
-use crate::cluster_state::Feature;
 use crate::connection::PauseReason;
 use crate::engine::durable::{Completion, ProposalResult, needs_retry};
 use crate::engine::split_borrows::Streams;
@@ -110,9 +109,8 @@ impl Streams<'_> {
         };
         let (session, text) =
             (SessionRef { client_id: &client_id, attachment }, of.state.tag.text());
-        let may_refer = !turn.needs_bodies && turn.store.has_feature(Feature::StreamReferences);
         let refer = || turn.store.streams().to_references(&of.state.selection, &turn.batch);
-        let fill = match may_refer.then(refer).flatten() {
+        let fill = match (!turn.needs_bodies).then(refer).flatten() {
             Some(messages) => ConsumerOperation::FillByReference { session, text, messages, to },
             None => {
                 let messages = turn.batch.iter().map(|(offset, it)| (*offset, MessageForm::of(it)));

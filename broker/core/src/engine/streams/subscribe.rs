@@ -13,7 +13,6 @@ use broker_admin_api::ClientEventKind;
 use super::start::{Plan, Refusal, inner_filter};
 use super::{Reader, ReaderCompletion, Readers};
 use crate::budget::NameHash;
-use crate::cluster_state::Feature;
 use crate::codec::ReasonCode;
 use crate::codec::packet::{Subscribe, SubscribeFilter};
 use crate::connection::{PauseReason, slot_of};
@@ -66,7 +65,7 @@ impl Streams<'_> {
         if !subscribe.filters.iter().any(|one| inner_filter(one.filter, true).is_some()) {
             return Ok(None);
         }
-        let store = self.durable.store().filter(|store| store.has_feature(Feature::Streams));
+        let store = self.durable.store();
         let has_streams = store.is_some_and(|store| !store.streams().is_empty());
         if store.is_some() && !self.readers.opening.contains_key(&id) {
             self.propose_reader_open(ConsumerOperation::Look, id, 0);
@@ -173,11 +172,7 @@ impl Streams<'_> {
         if state.selection.group.is_some() && !is_existing {
             let (selection, start) = (state.selection.clone(), state.position);
             let user = NameHash::of_user(self.sessions.author(slot).and_then(|it| it.username));
-            let create =
-                match self.durable.store().is_some_and(|it| it.has_feature(Feature::Reserves)) {
-                    true => ConsumerOperation::CreateFor { selection, start, user },
-                    false => ConsumerOperation::Create { selection, start },
-                };
+            let create = ConsumerOperation::CreateFor { selection, start, user };
             self.propose_reader_open(create, id, index);
         }
         if let Some((client_id, attachment)) = self.sessions.durable_key(slot) {

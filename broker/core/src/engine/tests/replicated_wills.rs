@@ -105,13 +105,12 @@ fn a_client_without_a_will_proposes_nothing() {
 }
 
 #[test]
-fn a_will_stays_local_when_standalone_partitioned_or_below_its_feature_level() {
-    let cases: [fn(&Rig); 3] = [
+fn a_will_stays_local_when_standalone_or_partitioned() {
+    let cases: [fn(&Rig); 2] = [
         |rig| rig.store().wills().set_storage(WillStorage::StandAlone),
-        |rig| rig.store().set_feature_level(6),
         |rig| rig.store().wills().set_storage(WillStorage::CutOff),
     ];
-    for (prepare, counted) in cases.into_iter().zip([0, 0, 1]) {
+    for (prepare, counted) in cases.into_iter().zip([0, 1]) {
         let (mut rig, watcher) = watched(Rig::durable());
         prepare(&rig);
         let a = rig.connect(device());

@@ -126,7 +126,7 @@ impl Rig {
         let origin = BatchOrigin { node, start: state.start, seq, settled: seq };
         let limits = SessionLimits {
             messages_total_max: self.engine.config.sessions.queued_messages_total_max,
-            payload_bytes: state.store.limits_to_propose(state.limits).payload_bytes,
+            payload_bytes: Some(state.store.queued_bytes()),
             ..state.limits
         };
         let teams = state.store.team_uses();

@@ -5,7 +5,6 @@ use std::collections::VecDeque;
 use broker_admin_api::TraceVerdict;
 
 use super::ValidationState;
-use crate::cluster_state::Feature;
 use crate::codec::packet::Publish;
 use crate::engine::Engine;
 use crate::engine::close::WILL;
@@ -221,10 +220,10 @@ impl RaftAccess {
     }
 
     /// Passes a message to the replicated state, which keeps it until it has a verdict. Returns false
-    /// below the required feature level.
+    /// if it cannot.
     fn store_deferred(&mut self, now: Millis, publish: &Publish<'_>, author: Author<'_>) -> bool {
-        let is_supported = self.store().is_some_and(|it| it.has_feature(Feature::HookRetries));
-        let Some(Ok(message)) = is_supported.then(|| Message::new(publish, expiry(now, publish)))
+        let has_store = self.store().is_some();
+        let Some(Ok(message)) = has_store.then(|| Message::new(publish, expiry(now, publish)))
         else {
             return false;
         };

@@ -170,11 +170,10 @@ impl InterestGossip {
         self.on_worker_progress();
     }
 
-    /// Starts sending all filters to a newly connected `node`; [`Self::step`] continues. `is_paced`
-    /// means that it supports [`InterestMessage::Taken`]. Returns false if destination numbers are
-    /// exhausted.
-    pub fn on_link_up(&mut self, node: NodeId, is_paced: bool) -> bool {
-        let messages = self.outbound.on_link_up(node, is_paced);
+    /// Starts sending all filters to a newly connected `node`; [`Self::step`] continues. Returns
+    /// false if destination numbers are exhausted.
+    pub fn on_link_up(&mut self, node: NodeId) -> bool {
+        let messages = self.outbound.on_link_up(node);
         self.send_to_peer(node, messages);
         // Acknowledgements of its snapshot parts were lost while the link was down.
         self.acknowledge_parts(node);

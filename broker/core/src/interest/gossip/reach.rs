@@ -7,7 +7,7 @@ use crate::types::NodeId;
 /// Markers that match every topic. They differ from those that a peer advertises for that purpose.
 const CONGESTION_MARKERS: [&str; 2] = ["$\0/+/#", "$\0$/+/#"];
 
-/// How well a peer's filters are known. A peer of an older version always counts as lost.
+/// How well a peer's filters are known.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum PeerReach {
     /// They include every subscription that the peer has acknowledged.

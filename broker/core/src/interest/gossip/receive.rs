@@ -21,9 +21,9 @@ impl InterestGossip {
         let (epoch, first) = (part.epoch, part.first);
         let was_partial = self.inbound.is_partial(node);
         let heard = self.inbound.apply_snapshot_part(node, part, self.outbound.batch_size);
-        // After a multi-part snapshot, a paced peer signals the end of its buffered changes.
-        let is_all =
-            matches!(heard, PeerUpdate::Changed { .. }) && (first || !self.outbound.is_paced(node));
+        // After a multi-part snapshot, a linked peer signals the end of its buffered changes.
+        let is_all = matches!(heard, PeerUpdate::Changed { .. })
+            && (first || !self.outbound.is_linked(node));
         if matches!(heard, PeerUpdate::Part { .. }) {
             self.set_filters_unknown(node, true);
         }
@@ -95,7 +95,7 @@ impl InterestGossip {
     }
 
     pub(super) fn acknowledge_parts(&mut self, node: NodeId) {
-        if self.outbound.is_paced(node)
+        if self.outbound.is_linked(node)
             && let Some((epoch, parts)) = self.inbound.snapshot_progress(node)
         {
             self.send_to_peer(node, [InterestMessage::Taken { epoch, parts }]);

@@ -24,15 +24,12 @@ pub use query::{DevicePaging, LiveActivity, update_device};
 pub(super) use table::DeviceTable;
 
 use super::{ReplicatedState, lock};
-use crate::cluster_state::Feature;
 use crate::types::{Millis, NodeId};
 
 /// This broker's replica of the registry.
 #[derive(Debug, Default)]
 pub struct DeviceStore {
     table: Mutex<DeviceTable>,
-    /// A copy of the table's flag, which workers read without the lock.
-    is_default: AtomicBool,
     /// Whether a client of this process has subscribed to presence.
     is_watched: AtomicBool,
     /// Local counts of failed brokers and of installed snapshots.
@@ -94,10 +91,9 @@ impl DeviceStore {
         self.lock().count_online(|it| (it.node, it.worker) == (node, worker)) as u64
     }
 
-    /// Enables the registry unless the configuration disables it.
-    pub(super) fn enable_by_default(&self) {
+    /// Records that 0.4.0 would register devices by default.
+    pub(super) fn mark_as_default(&self) {
         self.lock().head.is_default = true;
-        self.is_default.store(true, Ordering::Release);
     }
 
     /// Makes presence changes reach this broker's workers. Does not affect replicated state.
@@ -112,7 +108,6 @@ impl DeviceStore {
 
     /// Installs a snapshot's table, and returns the old one.
     pub(super) fn replace(&self, table: DeviceTable) -> DeviceTable {
-        self.is_default.store(table.head.is_default, Ordering::Release);
         let old = std::mem::replace(&mut *self.lock(), table);
         self.snapshots.fetch_add(1, Ordering::Release);
         old
@@ -128,13 +123,5 @@ impl ReplicatedState {
     #[must_use]
     pub const fn devices(&self) -> &DeviceStore {
         &self.devices
-    }
-
-    /// Whether a broker with this `devices.enabled` registers its clients.
-    #[inline]
-    #[must_use]
-    pub fn registers_devices(&self, enabled: Option<bool>) -> bool {
-        enabled.unwrap_or_else(|| self.devices.is_default.load(Ordering::Acquire))
-            && self.has_feature(Feature::DeviceRegistry)
     }
 }

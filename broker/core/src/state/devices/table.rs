@@ -44,7 +44,7 @@ pub(super) struct Head {
     /// The last sequence number. It is shared, so a device's numbers increase even after eviction.
     pub(super) sequence: u64,
     pub(super) limits: DeviceLimits,
-    /// Whether the cluster was created with a registry.
+    /// Whether 0.4.0 registers devices by default. Only snapshots and checksums use it.
     pub(super) is_default: bool,
 }
 

@@ -1,8 +1,5 @@
 //! Tests that the newer of two connections gets the session, regardless of commit order.
 
-use std::sync::Arc;
-
-use crate::message_store::{FileRange, Sink, Source};
 use crate::state::testing::*;
 use crate::state::*;
 use crate::types::Claim;
@@ -60,22 +57,10 @@ fn a_newer_claim_keeps_the_session_even_while_its_client_is_offline() {
 }
 
 #[test]
-fn a_claim_survives_a_snapshot_and_a_legacy_snapshot_has_none() {
+fn a_claim_survives_a_snapshot() {
     let (mut machine, _) = machine();
     machine.restore();
     assert_eq!(machine.run_one(attach(claim(5, 6), false)), OperationOutcome::Stale);
-
-    let mut bytes = Vec::new();
-    machine.store.snapshot().write(&mut Sink::new(&mut bytes), 2).unwrap();
-    let count = bytes.len() as u64;
-    let content = FileRange::new(Arc::new(bytes::Bytes::from(bytes)), 0, count);
-    let mut reader = content.reader();
-    let snapshot = ReplicatedSnapshot::read(&mut reader, &mut Source::default(), 2).unwrap();
-    assert_eq!(reader.remaining(), 0);
-    machine.store = ReplicatedState::default();
-    machine.store.install(snapshot);
-    let any = machine.run_one(attach(claim(1, 1), false));
-    assert!(matches!(any, OperationOutcome::Attached { session_present: true, .. }));
 }
 
 #[test]

@@ -5,7 +5,6 @@ use std::io;
 
 use super::ReplicatedSnapshot;
 use super::session_format::{ClaimedForm, form_of};
-use crate::cluster_state::Feature;
 use crate::message_store::{MessageKey, Sink, StoredMessage};
 
 /// The indexes of messages that may be in several queues.
@@ -30,9 +29,8 @@ impl Places {
 }
 
 impl ReplicatedSnapshot {
-    /// Writes the sessions in the layout of this feature level.
-    pub(crate) fn write(&self, sink: &mut Sink<'_>, feature_level: u16) -> io::Result<()> {
-        let has_claims = Feature::Claims.is_enabled_at(feature_level);
+    /// Writes the sessions in the current layout.
+    pub(crate) fn write(&self, sink: &mut Sink<'_>) -> io::Result<()> {
         sink.put_part(&self.bookkeeping)?;
         sink.put(&(self.records.len() as u64).to_le_bytes())?;
         let mut all = Places::default();
@@ -52,57 +50,30 @@ impl ReplicatedSnapshot {
                 sink.put_message(message)?;
             }
             let (session, claim) = (form_of(record, &places), record.claim);
-            match has_claims {
-                true => sink.put_part(&ClaimedForm { session, claim })?,
-                false => sink.put_part(&session)?,
-            }
+            sink.put_part(&ClaimedForm { session, claim })?;
             if sink.has_links() {
                 super::segment_links::write(record, sink)?;
             }
         }
         self.write_delayed(sink)?;
-        if Feature::Feeds.is_enabled_at(feature_level) {
-            super::feeds::write(&self.feeds, sink)?;
-        }
-        if Feature::Broadcasts.is_enabled_at(feature_level) {
-            sink.put_part(&self.broadcasts)?;
-        }
-        if Feature::Sweeps.is_enabled_at(feature_level) {
-            sink.put_part(&self.cleanups)?;
-        }
-        if Feature::IdempotencyKeys.is_enabled_at(feature_level) {
-            sink.put_part(&self.keys)?;
-        }
-        if Feature::KeptWills.is_enabled_at(feature_level) {
-            self.wills.write(sink)?;
-        }
-        if Feature::Streams.is_enabled_at(feature_level) {
-            self.streams.write(sink)?;
-            super::feeds::write_positions(&self.feeds, sink)?;
-            self.consumers.write(sink)?;
-        }
-        if Feature::Orphans.is_enabled_at(feature_level) {
-            sink.put_part(&self.orphans)?;
-        }
-        if Feature::WorkQueues.is_enabled_at(feature_level) {
-            sink.put_part(&self.windows)?;
-        }
-        if Feature::GroupBackoff.is_enabled_at(feature_level) {
-            sink.put_part(&self.consumers.groups.schedules())?;
-        }
-        if Feature::DeviceRegistry.is_enabled_at(feature_level) {
-            self.devices.write(sink)?;
-        }
-        if Feature::Reserves.is_enabled_at(feature_level) {
-            sink.put_part(&self.consumers.groups.origins())?;
-        }
-        if Feature::Dormancy.is_enabled_at(feature_level) {
-            sink.put_part(&(&self.orphans.users, &self.downtime))?;
-        }
+        super::feeds::write(&self.feeds, sink)?;
+        sink.put_part(&self.broadcasts)?;
+        sink.put_part(&self.cleanups)?;
+        sink.put_part(&self.keys)?;
+        self.wills.write(sink)?;
+        self.streams.write(sink)?;
+        super::feeds::write_positions(&self.feeds, sink)?;
+        self.consumers.write(sink)?;
+        sink.put_part(&self.orphans)?;
+        sink.put_part(&self.windows)?;
+        sink.put_part(&self.consumers.groups.schedules())?;
+        self.devices.write(sink)?;
+        sink.put_part(&self.consumers.groups.origins())?;
+        sink.put_part(&(&self.orphans.users, &self.downtime))?;
         Ok(())
     }
 
-    pub(super) fn write_delayed(&self, sink: &mut Sink<'_>) -> io::Result<()> {
+    fn write_delayed(&self, sink: &mut Sink<'_>) -> io::Result<()> {
         sink.put(&self.delayed.last_number().to_le_bytes())?;
         sink.put(&(self.delayed.iter().count() as u64).to_le_bytes())?;
         for one in self.delayed.iter() {

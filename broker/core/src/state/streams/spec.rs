@@ -22,19 +22,7 @@ pub struct StreamSpec {
     pub groups: Vec<GroupSpec>,
 }
 
-impl StreamSpec {
-    /// The form below feature level 9, where message IDs equal dates.
-    #[must_use]
-    pub fn with_dates_as_ids(&self) -> Self {
-        let mut spec = self.clone();
-        for group in &mut spec.groups {
-            if let GroupStart::At(micros) = group.start {
-                group.start = GroupStart::From(micros);
-            }
-        }
-        spec
-    }
-}
+impl StreamSpec {}
 
 /// A consumer group's declaration.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -17,7 +17,6 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::digest::digest_of;
-use crate::password::PasswordHash;
 
 pub use broker_records::{InvalidKey, RecordKey, RecordKind};
 pub use client::{Client, ClientIdPattern, GroupMembership, PreviousPassword, Quotas};
@@ -108,31 +107,6 @@ impl Record {
     /// The size as JSON, which is an upper bound for all other encodings.
     pub fn json_bytes(&self) -> usize {
         json_bytes(self)
-    }
-
-    /// Whether it has an `$emqx$` password hash, which brokers below feature level 9 cannot read.
-    pub fn has_emqx_hash(&self) -> bool {
-        matches!(self, Self::Client(client) if client.password.iter().any(PasswordHash::is_emqx_form))
-    }
-
-    /// Whether it has a condition or a previous password, which brokers below feature level 10 would ignore.
-    pub fn needs_level_10(&self) -> bool {
-        match self {
-            Self::Client(client) => client.previous_password.is_some(),
-            Self::Group(group) => group.name.starts_with(crate::client_selector::GROUP_PREFIX),
-            Self::Role(role) => role.has_conditions(),
-            Self::Settings(_) | Self::Other(_) => false,
-        }
-    }
-
-    /// Whether brokers below feature level 4 can read it.
-    pub fn is_known_to_older_brokers(&self) -> bool {
-        match self {
-            Self::Client(client) => client.password.iter().all(PasswordHash::is_mosquitto_form),
-            Self::Role(role) => !role.has_replay_acl(),
-            Self::Group(_) | Self::Settings(_) => true,
-            Self::Other(_) => false,
-        }
     }
 }
 

@@ -82,7 +82,7 @@ impl Role {
         }
     }
 
-    /// Whether the role has a replay ACL. Brokers below feature level 8 cannot read such a role.
+    /// Whether the role has a replay ACL.
     pub fn has_replay_acl(&self) -> bool {
         self.acls.iter().any(|acl| acl.acl_type == AclType::Replay)
     }

@@ -21,8 +21,6 @@ fn facts_of(cluster: &ValidatedCluster) -> BuildFacts {
         },
         accepted: "ACCEPTED".into(),
         existing_volume_size: None,
-        has_default_requests: true,
-        derives_workers: true,
     }
 }
 
@@ -227,18 +225,6 @@ fn a_broker_gets_default_requests_for_resources_that_the_user_omits() {
     assert_eq!(requests(&format!("podTemplate: {{spec: {{{small}}}}}")), json!(null));
 }
 
-#[test]
-fn brokers_that_run_without_requests_are_not_restarted_for_them() {
-    let cluster = validated(SHORTEST);
-    let set = |has_default_requests| {
-        build(&cluster, &BuildFacts { has_default_requests, ..facts_of(&cluster) }).stateful_set
-    };
-    let (new, old) = (set(has_default_requests(None, None)), set(false));
-    assert!(has_default_requests(Some(&new), None));
-    assert!(!has_default_requests(Some(&old), None));
-    assert_eq!(old.spec.unwrap().template.spec.unwrap().containers[0].resources, None);
-}
-
 /// The values of `DUNLIN_WORKERS` in the pod template.
 fn workers_of(set: StatefulSet) -> Vec<String> {
     let containers = set.spec.unwrap().template.spec.unwrap().containers;
@@ -247,7 +233,7 @@ fn workers_of(set: StatefulSet) -> Vec<String> {
 }
 
 #[test]
-fn a_new_cluster_derives_its_workers_from_the_cpu_and_memory_of_the_pod() {
+fn a_cluster_derives_its_workers_from_the_cpu_and_memory_of_the_pod() {
     let workers =
         |fields: &str| workers_of(built(&format!("{{version: 0.1.0, {fields}}}")).stateful_set);
     let broker =
@@ -268,21 +254,6 @@ fn a_new_cluster_derives_its_workers_from_the_cpu_and_memory_of_the_pod() {
     for configured in ["brokerConfig: {workers: 2}", "brokerConfig: {workers: 0}"] {
         assert!(workers(configured).is_empty(), "{configured}");
     }
-}
-
-#[test]
-fn brokers_that_run_a_worker_per_core_are_not_restarted_to_derive_their_workers() {
-    let cluster = validated(SHORTEST);
-    for is_new in [false, true] {
-        let facts = BuildFacts { derives_workers: is_new, ..facts_of(&cluster) };
-        let set = build(&cluster, &facts).stateful_set;
-        assert_eq!(derives_workers(Some(&set), None), is_new);
-        let spec = set.spec.clone().unwrap().template.spec;
-        let orphan = k8s_openapi::api::core::v1::Pod { spec, ..Default::default() };
-        assert_eq!(derives_workers(None, Some(&orphan)), is_new);
-        assert_eq!(workers_of(set).len(), usize::from(is_new));
-    }
-    assert!(derives_workers(None, None));
 }
 
 #[test]

@@ -16,7 +16,6 @@ use crate::capacity::{memory_limit, startup_minutes};
 use crate::cluster::ValidatedCluster;
 use crate::cluster::configuration::Placement;
 use crate::cluster::names::{ADMIN_PORT, PEER_PORT};
-use crate::rollout::is_at_least;
 
 /// The name of the container in a broker's pod.
 pub(crate) const CONTAINER_NAME: &str = "broker";
@@ -47,9 +46,8 @@ pub(super) fn build(cluster: &ValidatedCluster) -> Container {
             run_as_non_root: Some(true),
             ..SecurityContext::default()
         }),
-        // For the status. Setting it for older versions would restart their brokers.
-        termination_message_policy: is_at_least(&cluster.version, "0.3.0")
-            .then(|| "FallbackToLogsOnError".into()),
+        // For the status.
+        termination_message_policy: Some("FallbackToLogsOnError".into()),
         volume_mounts: Some(mounts(cluster)),
         ..Container::default()
     }

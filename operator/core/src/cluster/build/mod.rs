@@ -31,10 +31,8 @@ pub use config_map::{ACCEPTED, TrustAnchors};
 pub(crate) use container::CONTAINER_NAME;
 pub(super) use peer_discovery::TOKEN_DIR;
 pub use peer_discovery::{PeerDiscoveryRbac, has_token};
-pub use requests::has_default_requests;
 pub(crate) use security::pod_security;
 pub(super) use service::check_services;
-pub use workers::derives_workers;
 
 /// The inputs for the objects, other than the validated spec.
 #[derive(Clone, Debug, PartialEq)]
@@ -49,10 +47,6 @@ pub struct BuildFacts {
     pub accepted: String,
     /// The volume size in the existing StatefulSet, whose claim templates are immutable.
     pub existing_volume_size: Option<String>,
-    /// The result of [`has_default_requests`] for the existing StatefulSet.
-    pub has_default_requests: bool,
-    /// The result of [`derives_workers`] for the existing StatefulSet.
-    pub derives_workers: bool,
 }
 
 /// All objects of a cluster except its Secrets.

@@ -28,6 +28,9 @@ use crate::cluster::{SecretFiles, ValidatedCluster};
 const TERMINATION_GRACE_SECONDS: i64 = 60;
 /// Only the broker's group can read the files.
 const FILE_MODE: i32 = 0o440;
+/// After a rollback, these make the 0.4.0 operator keep the default requests and workers.
+const DEFAULTS_ANNOTATIONS: [&str; 2] =
+    ["mqtt.dunlin.io/default-requests", "mqtt.dunlin.io/derived-workers"];
 /// The topology key for nodes.
 const NODE_LABEL: &str = "kubernetes.io/hostname";
 
@@ -38,18 +41,11 @@ pub(super) fn build(cluster: &ValidatedCluster, facts: &BuildFacts) -> StatefulS
     };
     let mut metadata = metadata(cluster, cluster.names.stateful_set());
     let mut template = pod_template::merge_overlay(template(cluster, facts), &cluster.pod_template);
-    let mut mark = |annotation: &str| {
-        metadata.annotations.get_or_insert_default().insert(annotation.into(), "true".into());
-    };
-    if facts.has_default_requests {
-        mark(requests::ANNOTATION);
-        template.spec.iter_mut().for_each(requests::add_default_requests);
-    }
-    if facts.derives_workers {
-        mark(workers::ANNOTATION);
-        if !cluster.broker_config.contains_key("workers") {
-            template.spec.iter_mut().for_each(workers::set_worker_count);
-        }
+    let marks = DEFAULTS_ANNOTATIONS.map(|name| (name.into(), "true".into()));
+    metadata.annotations.get_or_insert_default().extend(marks);
+    template.spec.iter_mut().for_each(requests::add_default_requests);
+    if !cluster.broker_config.contains_key("workers") {
+        template.spec.iter_mut().for_each(workers::set_worker_count);
     }
     StatefulSet {
         metadata,

@@ -1,35 +1,19 @@
 //! Derives the number of workers from a broker pod's CPU and memory. Pure.
 //!
 //! A broker's own default is one worker per visible core, which means the node's cores unless the
-//! pod has a CPU limit. Existing clusters keep that default, because they may rely on those cores.
+//! pod has a CPU limit.
 
 use std::collections::BTreeMap;
 
-use k8s_openapi::api::apps::v1::StatefulSet;
-use k8s_openapi::api::core::v1::{Container, EnvVar, Pod, PodSpec};
+use k8s_openapi::api::core::v1::{Container, EnvVar, PodSpec};
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use operator_api::measure;
 
 use super::container::CONTAINER_NAME;
 use crate::capacity::worker_count;
 
-/// Marks a StatefulSet that was created with a derived number of workers.
-pub(super) const ANNOTATION: &str = "mqtt.dunlin.io/derived-workers";
 /// Overrides `workers` in `broker.toml`, in every version of the broker.
 const VARIABLE: &str = "DUNLIN_WORKERS";
-
-/// Whether the operator derives the number of workers, according to the existing StatefulSet or,
-/// without one, an orphaned broker `pod`.
-#[must_use]
-pub fn derives_workers(existing: Option<&StatefulSet>, pod: Option<&Pod>) -> bool {
-    if let Some(set) = existing {
-        return set.metadata.annotations.iter().any(|all| all.contains_key(ANNOTATION));
-    }
-    let orphan = pod.filter(|pod| pod.metadata.owner_references.as_ref().is_none_or(Vec::is_empty));
-    orphan
-        .and_then(|pod| pod.spec.as_ref())
-        .is_none_or(|spec| spec.containers.iter().any(has_worker_count))
-}
 
 fn has_worker_count(container: &Container) -> bool {
     container.env.iter().flatten().any(|variable| variable.name == VARIABLE)

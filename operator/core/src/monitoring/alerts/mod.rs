@@ -160,10 +160,8 @@ fn consensus() -> [Alert; 4] {
         Alert {
             name: "MqttNoLeader",
             severity: CRITICAL,
-            // Older brokers have only the second metric.
             expression: format!(
-                "max(mqtt_broker_raft_hears_leader{{$brokers}}
-                or mqtt_broker_raft_has_leader{{$brokers}}) == 0 unless ({no_quorum})"
+                "max(mqtt_broker_raft_hears_leader{{$brokers}}) == 0 unless ({no_quorum})"
             ),
             pending_seconds: MINUTE,
             summary: "There is no Raft leader although enough voters are up, so nothing can be committed.",

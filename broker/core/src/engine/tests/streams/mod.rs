@@ -184,7 +184,7 @@ impl Rig {
     /// Writes the state as a snapshot, and reads it back.
     pub(super) fn reload_state(&mut self) {
         let mut bytes = Vec::new();
-        self.store().snapshot().write(&mut Sink::new(&mut bytes), FEATURE_LEVEL_MAX).unwrap();
+        self.store().snapshot().write(&mut Sink::new(&mut bytes)).unwrap();
         let count = bytes.len() as u64;
         let file = FileRange::new(Arc::new(bytes::Bytes::from(bytes)), 0, count);
         let read =
