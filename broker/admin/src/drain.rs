@@ -20,7 +20,10 @@ pub(super) fn routes() -> Vec<Route> {
     ]
 }
 
-async fn start_drain(Call(context, actor, request): Call<DrainRequest>) -> Answer<DrainStatus> {
+async fn start_drain(Call(context, actor, mut request): Call<DrainRequest>) -> Answer<DrainStatus> {
+    if request.clients_per_second == 0 {
+        request.clients_per_second = DrainRequest::CLIENTS_PER_SECOND_DEFAULT;
+    }
     check(&request)?;
     let drain = request.enabled.then(|| Drain {
         clients_per_second: request.clients_per_second,

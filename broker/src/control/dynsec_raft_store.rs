@@ -16,6 +16,8 @@ use broker_process::logging::ErrorChain;
 use broker_process::text_file::read_text;
 
 const IMPORT_RETRY: Duration = Duration::from_secs(5);
+/// Interval between checks for a leader.
+const LEADER_POLL: Duration = Duration::from_millis(100);
 
 /// The result of one edit for a command batch.
 enum Step {
@@ -77,6 +79,10 @@ impl Store for Records {
 
 /// Returns once any broker has imported the initial document.
 pub(crate) async fn import_once(records: &Records, path: &Path) {
+    // A new cluster has no leader yet.
+    while records.read_latest().await.is_err() {
+        tokio::time::sleep(LEADER_POLL).await;
+    }
     while !State::from_policy(&records.current()).is_imported {
         if let Err(error) = import_file(records, path).await {
             let path = path.display();

@@ -14,7 +14,7 @@ use broker_core::state::{
 };
 use broker_core::time::TimeMark;
 use broker_core::types::{Millis, NodeId, QoS};
-use broker_policy::{Client, Policy, Record};
+use broker_policy::{Client, DefaultAccess, Group, Policy, Record, Settings};
 use broker_records::audit::{PendingAuditEntry, TrailChange};
 use broker_records::{Actor, Edit, Owner, Via};
 use test_kit::soon;
@@ -58,8 +58,15 @@ fn session(payload: &[u8]) -> SessionBatch {
 
 fn state(seed: u64, [user, retained, queued]: [&str; 3]) -> StateSnapshot {
     let user = Record::Client(Client { username: user.into(), ..Client::default() });
+    let default_access = DefaultAccess { publish_client_receive: true, ..DefaultAccess::default() };
+    let anonymous_group = Some("anyone".to_owned());
+    let settings =
+        Record::Settings(Settings { default_access, anonymous_group, ..Settings::default() });
+    let group = Record::Group(Group { name: "anyone".into(), ..Group::default() });
     let commands = [
-        Command::ApplyPolicy(Policy::default().change(vec![user], Vec::new()).unwrap()),
+        Command::ApplyPolicy(
+            Policy::default().change(vec![user, settings, group], Vec::new()).unwrap(),
+        ),
         Command::RaiseFeatureLevel { level: 10 },
         retain("r", retained.as_bytes(), Millis::NEVER),
         Command::Sessions(session(queued.as_bytes())),
@@ -78,7 +85,7 @@ fn after(seed: u64, commands: &[Command]) -> StateSnapshot {
 #[test]
 fn the_checksum_depends_only_on_the_replicated_state() {
     // Brokers of different versions compare this value: change it only with the feature level.
-    const AT_LEVEL_10: u64 = 994_021_064_980;
+    const AT_LEVEL_10: u64 = 1_576_899_410_307;
     let mut written = Vec::new();
     state(2, ["a"; 3]).write(&mut written).unwrap();
     let mut restored = ClusterState::default();

@@ -13,6 +13,7 @@ use broker_core::state::{
     AttachForm, BatchOrigin, MessageForm, Operation, SessionBatch, SessionRef,
 };
 use broker_core::types::{Millis, NodeId, QoS};
+use broker_policy::{DefaultAccess, Group, Policy, Record, Settings};
 
 use crate::disk::{Disk, Failure, Image, SIZES};
 use crate::random::Random;
@@ -54,17 +55,23 @@ fn entry(index: u64) -> CommandBatch {
     }
     let origin = BatchOrigin { node: NodeId(1), start: 1, seq: index, settled: index };
     let (limits, operations) = (Default::default(), operations.into());
-    let commands = [
-        Command::RaiseFeatureLevel { level: FEATURE_LEVEL_MAX },
-        Command::Sessions(SessionBatch {
-            origin,
-            now: Millis(1),
-            limits,
-            teams: Default::default(),
-            operations,
-        }),
+    let batch =
+        SessionBatch { origin, now: Millis(1), limits, teams: Default::default(), operations };
+    let commands =
+        (index == 1).then(bootstrap).into_iter().flatten().chain([Command::Sessions(batch)]);
+    CommandBatch::new(Default::default(), &Vec::from_iter(commands.map(|it| it.encode().unwrap())))
+}
+
+/// Raises the feature level, and lets anonymous clients receive messages.
+fn bootstrap() -> [Command; 2] {
+    let default_access = DefaultAccess { publish_client_receive: true, ..DefaultAccess::default() };
+    let anonymous_group = Some("anyone".to_owned());
+    let records = vec![
+        Record::Settings(Settings { default_access, anonymous_group, ..Settings::default() }),
+        Record::Group(Group { name: "anyone".into(), ..Group::default() }),
     ];
-    CommandBatch::new(Default::default(), &commands.map(|command| command.encode().unwrap()))
+    let change = Policy::default().change(records, Vec::new()).unwrap();
+    [Command::ApplyPolicy(change), Command::RaiseFeatureLevel { level: FEATURE_LEVEL_MAX }]
 }
 
 /// A process whose log is [`entry`].
@@ -98,15 +105,22 @@ impl Node {
         let _ = self.segments.spill(2_000);
     }
 
-    /// Takes a snapshot while further entries are applied.
+    /// Takes a snapshot while further entries are applied. The first one embeds its messages, like a
+    /// restored backup or a snapshot below feature level 7.
     fn snapshot(&mut self) -> io::Result<SnapshotContent> {
         let (copy, moment) = (self.state.snapshot(), self.segments.watermark());
-        let file =
+        let is_first = self.applied == 5;
+        let mut file =
             self.access.begin(GroupId::META, &[self.applied as u8]).map_err(io::Error::other)?;
         if self.applied < ENTRIES {
             self.apply();
         }
-        let content = self.segments.write_snapshot(&copy, moment, file)?;
+        let content = if is_first {
+            copy.write(&mut file).map_err(io::Error::other)?;
+            self.segments.attach_segments(file.finish().map_err(io::Error::other)?)?
+        } else {
+            self.segments.write_snapshot(&copy, moment, file)?
+        };
         drop(copy);
         self.segments.remove_unused_files()?;
         self.segments.commit(&content)?;

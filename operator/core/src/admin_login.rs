@@ -39,7 +39,9 @@ pub enum Denial {
     #[error("your username contains control characters or exceeds {COMMON_NAME_BYTES_MAX} bytes")]
     UnusableName,
     /// The cluster does not exist, or has no CA yet.
-    #[error("the operator has no certificate authority for this cluster: see the cluster's status")]
+    #[error(
+        "the operator has loaded no certificate authority for this cluster: see the cluster's status"
+    )]
     NoAuthority,
     /// The request or the CA is malformed.
     #[error("{0}")]

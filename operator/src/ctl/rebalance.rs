@@ -57,10 +57,6 @@ async fn require_all_serving(brokers: &Brokers) -> Result<Vec<BrokerStatus>> {
     ensure!(!brokers.all.is_empty(), "no broker has been started yet");
     let statuses = brokers.statuses().await.into_iter().map(|(broker, status)| {
         let (name, status) = (&broker.name, status?);
-        ensure!(
-            status.moves.is_some(),
-            "broker {name} is too old for this command: upgrade the cluster (spec.version)"
-        );
         let why = &status.ready_message;
         ensure!(
             status.ready,

@@ -60,7 +60,7 @@ impl DiagnosisState {
             (&self.report, answering.iter().filter(|it| !self.sent_to.contains(&it.name)));
         let sent = lacking.map(|broker| async move {
             let answer = tokio::time::timeout(SEND_WITHIN, admin.diagnosis(broker, report)).await;
-            // An older broker lacks the route, so a retry would fail too.
+            // A report that the broker has rejected would fail again.
             let is_told = answer.ok()?.err().is_none_or(|error| error.error_body().is_some());
             is_told.then(|| broker.name.clone())
         });

@@ -275,21 +275,25 @@ async fn the_default_image_is_next_to_the_operators_unless_brokers_already_run_f
 }
 
 #[tokio::test]
-async fn an_older_cluster_is_left_running_until_its_hold_is_released() {
-    let world = World::quickstart();
-    world.brokers.set_feature_level(9);
-    let running = world.start_until_ready().await;
+async fn an_older_cluster_is_left_running_until_the_previous_operator_has_raised_its_level() {
+    let (world, running) = World::ready().await;
     running.stop().await;
     let policy = world.brokers.policy().revision();
+    let set_level = |level: u32| {
+        world.server.put(&world.cluster_path(), |it| it["status"]["featureLevel"] = json!(level));
+    };
 
-    world.apply_cluster(spec("0.5.0", json!({"holdFeatureLevel": true})));
+    set_level(9);
+    world.apply_cluster(spec("0.5.0", json!({})));
     world.edit_rule("fleet/%u/after");
     let running = world.start();
-    world.until_cluster_says("Ready", "BrokersTooOld", "remove rollout.holdFeatureLevel").await;
+    world.until_cluster_says("Ready", "BrokersTooOld", "return to the 0.4.0 operator").await;
     assert_eq!((&*image(&world, "iot"), world.deleted_pods().len()), ("0.4.0", 0));
     assert_eq!(world.brokers.policy().revision(), policy);
+    running.stop().await;
 
-    world.apply_cluster(spec("0.5.0", json!({})));
+    set_level(10);
+    let running = world.start();
     world.until("it is upgraded", |it| it.is_all_ready() && image(it, "iot") == "0.5.0").await;
     assert_ne!(world.brokers.policy().revision(), policy);
     running.stop().await;

@@ -54,7 +54,7 @@ impl Provider {
         let (oidc, base) = (console.oidc.as_ref()?, console.base_url()?);
         let deciding = (&oidc.issuer, &oidc.client_id, &oidc.groups_claim, &oidc.roles);
         let mut deciding = serde_json::to_string(&deciding).ok()?;
-        // Without `users` the stamp equals that of 0.2.0, so sessions survive a rolling update.
+        // An empty `users` leaves the stamp as in stored sessions.
         if oidc.users.names().next().is_some() {
             deciding += &serde_json::to_string(&(&oidc.username_claim, &oidc.users)).ok()?;
         }

@@ -1,7 +1,7 @@
 //! Obtains intact copies of damaged messages from peers or the Raft log, and serves peers. IO.
 //!
 //! A [`kind::COPIES`] request has one of two forms. A stream's name and a chunk's metadata return the
-//! chunk's body, or nothing if it is corrupt.  [`LIST_MARK`] and a list of
+//! chunk's body, or nothing if it is corrupt. [`LIST_MARK`] and a list of
 //! addresses return a [`MessageCopy`] for each.
 
 use std::io;
@@ -23,7 +23,7 @@ use super::open_storage::Stores;
 use super::rpc_client::kind;
 use crate::runtime_traits::{Environment, PeerLinks};
 
-/// An older broker decodes this as an empty stream name, and returns an error.
+/// No stream has an empty name, so this tells the two forms apart.
 const LIST_MARK: u8 = 0;
 
 /// Messages up to this size, including their address, share requests. A block has at most 1,024

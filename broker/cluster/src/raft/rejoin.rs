@@ -247,7 +247,7 @@ impl<E: Environment> ReplicaGuard<E> {
         request: AppendEntriesRequest<TypeConfig<E>>,
     ) -> io::Result<AppendResult<TypeConfig<E>>> {
         let (vote, ids) = (request.vote, request.entries.iter().map(|entry| entry.log_id));
-        // An older leader can skip entries that it has just purged.
+        // Such entries would leave a hole in the log.
         if has_gap(&request) {
             return Err(io::Error::other("the leader sent entries that are not consecutive"));
         }

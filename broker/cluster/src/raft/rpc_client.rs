@@ -183,7 +183,7 @@ impl<E: Environment> Network<E> {
         Ok(VoteResponse::new(request.vote, None, true))
     }
 
-    /// Fails unless the target would accept entries. Older brokers reject the probe as malformed.
+    /// Fails unless the target would accept entries.
     async fn probe(&self) -> Result<(), RPCError<TypeConfig<E>>> {
         let response =
             self.try_call(kind::APPEND, &[], APPEND_TIMEOUT, RPCTypes::AppendEntries).await?;

@@ -1,7 +1,7 @@
 //! Delivers wills from the Raft log to subscribers outside the replicated state (ADR 21).
 //!
-//! Each node delivers a will to its own subscribers, and the proposer to shared subscriptions. Below
-//! feature level 9 the proposer does both. The client may reconnect to another node, so its CONNACK
+//! Each node delivers a will to its own subscribers, and the proposer to shared subscriptions.
+//! The client may reconnect to another node, so its CONNACK
 //! waits until the will has reached every broker.
 
 use std::collections::BTreeMap;

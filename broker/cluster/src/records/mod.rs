@@ -79,7 +79,7 @@ impl<E: Environment> Records<E> {
     /// Changes only the audit trail, and waits until the change is applied locally.
     ///
     /// # Errors
-    /// The feature level is too low, or there is no quorum.
+    /// There is no quorum.
     pub async fn audit(&self, change: TrailChange) -> Result<(), RecordsError> {
         self.commit(Self::new_id()?, None, change).await.map(drop)
     }

@@ -45,7 +45,7 @@ const KIND_LOG_GAP: u8 = 21;
 /// A change to the replicated state. All commands are idempotent.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Command {
-    /// Advance the policy to its next revision. Proposed below feature level 4.
+    /// Advance the policy to its next revision. Only a restore proposes it.
     ApplyPolicy(PolicyChange),
     /// Change records of any kind and owner, and the audit trail.
     Records(Box<RecordsCommand>),

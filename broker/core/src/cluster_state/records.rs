@@ -158,7 +158,7 @@ impl RecordsState {
     fn install(&mut self, log_index: u64, impact: &Impact, next: Policy, state: &ReplicatedState) {
         let earlier = std::mem::replace(&mut self.policy, next);
         self.policy.set_serial(log_index);
-        if state.access(&self.policy).is_some() {
+        if state.has_dormancy() {
             return state.update_orphaned_users(&earlier, &self.policy);
         }
         if matches!(impact, Impact::Users(users) if users.is_empty()) {

@@ -180,7 +180,7 @@ impl Outbound {
         }
     }
 
-    /// Whether the peer is reachable .
+    /// Whether the peer is reachable.
     pub(super) fn is_linked(&self, node: NodeId) -> bool {
         self.peers.get(&node).is_some_and(|peer| peer.is_linked)
     }

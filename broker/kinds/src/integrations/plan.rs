@@ -57,8 +57,6 @@ pub(crate) enum Definition {
     Unreadable,
 }
 
-impl Definition {}
-
 /// A rule, with those of its targets that exist.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct RuleDefinition {

@@ -66,7 +66,7 @@ pub struct AccessDecision<E> {
     /// The provider that accepts or rejects the user; unset for built-in and unknown users.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub identity: Option<OutsideIdentity>,
-    /// The decision as human-readable text; empty from older brokers.
+    /// The decision as human-readable text.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub sentence: String,
     /// The source of the deciding role; unset if no stored role decided.

@@ -174,7 +174,7 @@ pub struct DeviceDiagnosis {
     pub dormant_subscriptions: Vec<String>,
     /// The answer in one sentence.
     pub summary: String,
-    /// The answer in one word. Brokers before 0.4.0 send neither this nor the following fields.
+    /// The answer in one word.
     pub verdict: Option<DeviceVerdict>,
     /// The answer without its details.
     #[serde(default)]

@@ -50,7 +50,7 @@ pub const BACKUP_INCREMENTAL: &str = "/v1/backup/incremental";
 /// `POST` a backup: [`crate::Restored`]. On an empty broker, which bootstraps the cluster from it.
 /// `?allow_foreign=true` permits a backup of another cluster.
 pub const RESTORE: &str = "/v1/cluster/restore";
-/// A header for [`RESTORE`]: logins wait until the operator has sent its policy. Brokers before 0.4.0 ignore it.
+/// A header for [`RESTORE`]: logins wait until the operator has sent its policy.
 pub const AWAIT_POLICY_HEADER: &str = "dunlin-await-policy";
 /// `POST` [`crate::RecoverRequest`]: [`crate::Recovery`]. On a broker without a quorum.
 pub const RECOVER: &str = "/v1/cluster/recover";

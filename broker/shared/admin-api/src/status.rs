@@ -20,7 +20,7 @@ pub struct BrokerStatus {
     pub version: String,
     /// The highest feature level this binary can read in the Raft log, snapshots and peer links.
     pub feature_level: u32,
-    /// The feature level at which the cluster's brokers write; 0 from older brokers.
+    /// The feature level at which the cluster's brokers write.
     #[serde(default)]
     pub cluster_feature_level: u32,
     /// The lifecycle state.
@@ -35,7 +35,7 @@ pub struct BrokerStatus {
     pub policy: PolicyStatus,
     /// Open MQTT client connections.
     pub connections: u64,
-    /// Connection attempts by outcome. Older brokers omit it.
+    /// Connection attempts by outcome.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub connects: Option<Connects>,
     /// Sessions on this broker, connected or offline.
@@ -43,7 +43,7 @@ pub struct BrokerStatus {
     /// Drain progress.
     #[serde(default)]
     pub drain: DrainStatus,
-    /// Rebalancing activity. Omitted by older brokers, which do not support it.
+    /// Rebalancing activity.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub moves: Option<crate::MoveStatus>,
     /// SHA-256 of the active configuration file, as rendered by the operator.
@@ -59,7 +59,7 @@ pub struct BrokerStatus {
     pub started_at: i64,
     /// Seconds since the process started.
     pub uptime_seconds: u64,
-    /// Resource usage against limits; `null` from older brokers.
+    /// Resource usage against limits.
     #[serde(default)]
     pub usage: Option<crate::Usage>,
     /// The identity providers whose last request failed, each with the cause.
@@ -68,7 +68,7 @@ pub struct BrokerStatus {
     /// Rules, sinks and bridges, ordered by kind and name.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub integrations: Vec<crate::IntegrationStatus>,
-    /// Repairs, disk pressure and the clock offset. Older brokers omit it.
+    /// Repairs, disk pressure and the clock offset.
     #[serde(default)]
     pub health: BrokerHealth,
     /// The cluster's 100 most recent orphans.

@@ -56,8 +56,6 @@ pub struct Driver {
     foreign: BTreeMap<RecordKey, Owner>,
     /// The policy with those records, while there are any.
     with_foreign: Option<CompiledPolicy>,
-    /// Whether any broker has responded.
-    has_reached_brokers: bool,
     /// The users that have a certificate cut-off date in `compiled`.
     cutoffs: Cutoffs,
     enforced: EnforcedRecords,
@@ -90,7 +88,6 @@ impl Driver {
             compiled: None,
             foreign: BTreeMap::new(),
             with_foreign: None,
-            has_reached_brokers: false,
             cutoffs: Cutoffs::Everybody,
             enforced: EnforcedRecords::default(),
             sent: None,
@@ -155,12 +152,6 @@ impl Driver {
         if self.revoked.set_desired(spec.map_or(&[], |spec| spec.certificates.as_slice())) {
             self.rebuild_desired();
         }
-    }
-
-    /// Whether there are brokers to send revoked certificates to.
-    #[must_use]
-    pub fn can_revoke(&self) -> bool {
-        self.has_reached_brokers
     }
 
     /// The broker to query for the revocation list, as of the last poll.
@@ -271,7 +262,6 @@ impl Driver {
     pub fn observe(&mut self, observation: &BrokerStatuses, now: Instant) -> SyncState {
         self.reports = Reports::of(observation);
         self.list_source = ListSource::of(observation);
-        self.has_reached_brokers |= !observation.by_broker.is_empty();
         self.observe_leader(observation);
         self.empty_since =
             self.empty_since.or(Some(now)).filter(|_| self.integrations.has_empty_leader());
@@ -307,7 +297,7 @@ impl Driver {
         self.behind_since.get_or_insert(now);
     }
 
-    /// Whether a new cluster's first push waits for [`Self::compile_integrations`] .
+    /// Whether a new cluster's first push waits for [`Self::compile_integrations`].
     /// Users would otherwise get in before their schemas, streams and revocations.
     #[must_use]
     pub fn delays_first_push(&self, now: Instant) -> bool {

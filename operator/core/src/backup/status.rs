@@ -48,11 +48,10 @@ pub fn find_blocker(
     Some(Reason::ClusterNotReady.with_message(message))
 }
 
-/// The operator lacks the keys of the cluster's CA, so an archive would be incomplete.
+/// The operator has not loaded the keys of the cluster's CA, so an archive would be incomplete.
 #[must_use]
 pub fn missing_ca_failure() -> Failure {
-    Reason::ClusterNotReady
-        .with_message("the cluster's CA is not loaded: see its CertificatesValid condition")
+    Reason::ClusterNotReady.with_message("the cluster's CA is not loaded: see its Ready condition")
 }
 
 /// Checks that an archive would hold the enrolment CA. One without it would displace those that do.

@@ -54,7 +54,6 @@ impl BalanceInput<'_> {
         }
         let brokers: Vec<_> =
             self.observed.iter().map(status_if_accepting).collect::<Option<_>>()?;
-        // An older broker neither reports nor supports moves.
         let moves: Vec<_> = brokers.iter().map(|one| one.moves.as_ref()).collect::<Option<_>>()?;
         let lives = brokers.iter().zip(&moves);
         let occasion: String =

@@ -26,5 +26,3 @@ pub(super) fn check(cluster: &ValidatedCluster) -> impl Iterator<Item = Problem>
         Some(Problem::new(ProblemReason::InvalidValue, message))
     })
 }
-
-impl ValidatedCluster {}

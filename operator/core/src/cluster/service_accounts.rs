@@ -37,5 +37,3 @@ pub(super) fn provider(cluster: &ValidatedCluster, files: &mut SecretFiles) -> O
         ..RawProvider::default()
     })
 }
-
-impl ValidatedCluster {}

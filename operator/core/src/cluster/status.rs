@@ -106,7 +106,10 @@ pub fn build(input: &StatusInput<'_>) -> MqttClusterStatus {
         && (cluster.is_hibernated || found.are_all_up_to_date());
     status.target_version = (!is_reached).then(|| wanted.version.clone());
     let level = found.statuses().map(|answer| answer.cluster_feature_level).max();
-    status.feature_level = level.filter(|level| *level > 0).map(i64::from).or(before.feature_level);
+    // A new or restored cluster reports a lower level until it has a leader.
+    let level =
+        level.map(i64::from).filter(|level| *level >= super::supported_versions::OLDEST_LEVEL);
+    status.feature_level = level.or(before.feature_level);
     status.supported_feature_level =
         found.supported_level().map(i64::from).or(before.supported_feature_level);
     if let Platform::Kubernetes { operator_namespace, .. } = &cluster.platform {

@@ -41,8 +41,8 @@ fn broker(ordinal: u64) -> Observed {
             node_id: NodeId(ordinal + 1),
             cluster_id: "01KABCDEF".into(),
             version: "0.1.0".into(),
-            feature_level: 1,
-            cluster_feature_level: 1,
+            feature_level: 10,
+            cluster_feature_level: 10,
             state: BrokerState::Serving,
             ready: true,
             ready_message: String::new(),
@@ -266,13 +266,22 @@ fn ready_names_why_a_broker_does_not_start_but_gives_a_new_pod_time_to_find_a_no
 #[test]
 fn the_supported_level_is_that_of_the_oldest_broker_and_stays_while_one_is_unreachable() {
     let mut case = well();
-    for (at, level) in [(0, 6), (1, 5), (2, 6)] {
+    for (at, level) in [(0, 12), (1, 11), (2, 12)] {
         case.brokers[at].status.as_mut().unwrap().feature_level = level;
     }
     case.before = case.status();
     case.brokers[1].status = Err("connection refused".into());
     let status = case.status();
-    assert_eq!((status.feature_level, status.supported_feature_level), (Some(1), Some(5)));
+    assert_eq!((status.feature_level, status.supported_feature_level), (Some(10), Some(11)));
+}
+
+#[test]
+fn the_level_of_a_cluster_that_has_yet_to_reach_the_floor_is_not_recorded() {
+    let mut case = well();
+    for broker in &mut case.brokers {
+        broker.status.as_mut().unwrap().cluster_feature_level = 9;
+    }
+    assert_eq!(case.status().feature_level, None);
 }
 
 #[test]

@@ -275,7 +275,7 @@ pub(super) fn to_timestamp(second: i64) -> Timestamp {
     Timestamp::from_second(second).unwrap_or_default()
 }
 
-/// The value of `status.lastError`.  It lasts only while a broker reports it.
+/// The value of `status.lastError`. It lasts only while a broker reports it.
 pub(super) fn last_error(whole: &Reported) -> Option<String> {
     whole.last_error.as_ref().map(|last| format!("{}: {}", to_timestamp(last.at), last.message))
 }

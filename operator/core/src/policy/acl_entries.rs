@@ -1,7 +1,7 @@
 //! Compiles the rules of one MqttAcl into the ACL entries of its role. Pure.
 //!
-//! - Each subscription ACL has a copy below `$share/+/`, because Mosquitto and brokers before 0.3.0
-//!   match a filter with its `$share/<group>/`. Newer brokers [skip the
+//! - Each subscription ACL has a copy below `$share/+/`, because Mosquitto matches a filter with its
+//!   `$share/<group>/`. Brokers [skip the
 //!   copies](broker_policy::Role::evaluated_acls). A copy cannot be a literal, so a literal Allow
 //!   with wildcards has none, and the copy of a Deny also covers narrower filters.
 //! - Dynamic security evaluates literals before all patterns. A literal without wildcards is

@@ -17,7 +17,7 @@ use super::cert_manager::issuer_of;
 use super::credential_tracker::{DueUser, own_secret};
 use super::crl;
 use super::enforce::find_ready_broker;
-use super::objects::Objects;
+use super::objects::{Objects, cluster_of};
 use super::revocation_store::RevocationStore;
 use super::worker::Worker;
 use crate::background::BackgroundTask;
@@ -222,10 +222,13 @@ impl Worker {
         }
     }
 
-    /// The revoker for deleted users; `None` until a broker has responded.
+    /// The revoker for deleted users; `None` if the cluster has never had clients.
     pub(super) fn revoker(&self, prepared: &PreparedCluster) -> Option<Revoker> {
         let broker = list_source(&self.scope, prepared, &self.driver).map(|source| source.0);
-        self.driver.can_revoke().then(|| Revoker { admin: Arc::clone(&prepared.admin), broker })
+        let cluster = cluster_of(&self.scope, &self.key);
+        let is_bootstrapped =
+            cluster.is_some_and(|it| it.status.as_ref().is_some_and(|it| it.founded));
+        is_bootstrapped.then(|| Revoker { admin: Arc::clone(&prepared.admin), broker })
     }
 }
 

@@ -100,7 +100,7 @@ impl<E: Environment> HubState<E> {
                 self.send_to_peer(node, &PeerMessage::Remainder(BacklogFrame::Fetch { claim }));
             }
             Some(BacklogHolder::Node(_)) => {
-                self.abandon_backlog(claim, "the previous broker is unreachable ");
+                self.abandon_backlog(claim, "the previous broker is unreachable");
             }
             None => self.abandon_backlog(claim, "the previous owner is no longer known"),
         }

@@ -67,7 +67,7 @@ pub(super) struct HubState<E: Environment = Process> {
     departures: Departures,
     /// Differs from that of every other process of this node.
     incarnation: u64,
-    /// One for each peer that supports reliable forwarding.
+    /// One for each peer.
     pub(super) channels: BTreeMap<NodeId, Channel>,
     /// Those of former members. A process that returns remembers the batch numbers and gaps.
     idle_channels: BTreeMap<NodeId, Channel>,

@@ -101,7 +101,7 @@ function Step({ tone, title, why }: { tone: Tone; title: ComponentChildren; why?
 
 function Steps({ route }: { route: MessageRoute }) {
   const { right, rewritten_topic, delay_seconds, retained, drop_reason, counts } = route;
-  // Older brokers omit the extension fields.
+  // Empty lists are omitted.
   const { extensions = [], deliver_hooks = [] } = route;
   const isExplained = [right.why, route.schemas].includes(drop_reason) || extensions.some(({ passes }) => !passes);
   const outcomes = Object.entries(counts).filter(([, number]) => number > 0);

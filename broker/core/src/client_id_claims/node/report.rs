@@ -22,7 +22,7 @@ pub(super) struct Report {
     pub(super) requests_below: RequestId,
     /// The leader has not acknowledged the latest part yet.
     pub(super) awaits_ack: bool,
-    /// Requests wait for the last part: a leader of an earlier version denies them until then.
+    /// Requests wait for the last part: the leader has denied one for lack of a report.
     defers_requests: bool,
     /// Client IDs whose requests must be resent.
     to_resend: VecDeque<ClientId>,

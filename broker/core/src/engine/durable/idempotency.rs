@@ -2,7 +2,7 @@
 
 use super::disk_pressure::DISK_FULL;
 use super::outcomes::ProposalResult;
-use super::{CommitLevel, Completion, RaftAccess};
+use super::{CommitLevel, Completion};
 use crate::codec::ReasonCode;
 use crate::codec::packet::{Packet, Publish, PublishAck};
 use crate::connection::slot_of;
@@ -160,5 +160,3 @@ impl Outputs<'_> {
         }
     }
 }
-
-impl RaftAccess {}

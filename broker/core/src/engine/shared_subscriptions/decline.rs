@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use crate::connection::{Connections, Declined};
-use crate::engine::durable::{DurableRecipients, RaftAccess};
+use crate::engine::durable::DurableRecipients;
 use crate::engine::outgoing::Outgoing;
 use crate::engine::split_borrows::Sharing;
 use crate::engine::timeout::TIMERS_PER_CALL_MAX;
@@ -120,5 +120,3 @@ impl Sharing<'_> {
         }
     }
 }
-
-impl RaftAccess {}

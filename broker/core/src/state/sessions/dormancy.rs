@@ -30,6 +30,11 @@ impl PartialEq for Checked {
 }
 
 impl ReplicatedState {
+    /// Whether the feature level keeps the sessions and subscriptions that lose their access.
+    pub(crate) fn has_dormancy(&self) -> bool {
+        self.has_feature(Feature::Dormancy)
+    }
+
     /// `None` below feature level 10, where denied messages are dropped on delivery instead.
     #[inline]
     pub(crate) fn access<'a>(&'a self, policy: &'a Policy) -> Option<Access<'a>> {

@@ -22,8 +22,6 @@ pub struct StreamSpec {
     pub groups: Vec<GroupSpec>,
 }
 
-impl StreamSpec {}
-
 /// A consumer group's declaration.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(from = "GroupSpecForm", into = "GroupSpecForm")]

@@ -133,16 +133,6 @@ impl PasswordHash {
         Self::parse_any(&emqx::compose(scheme, hash, salt))
     }
 
-    /// Whether it is an `$emqx$` hash. Records with one need feature level 9.
-    pub fn is_emqx_form(&self) -> bool {
-        self.0.starts_with(emqx::LABEL)
-    }
-
-    /// Whether [`parse`](Self::parse) accepts it. Records with other hashes need feature level 4.
-    pub fn is_mosquitto_form(&self) -> bool {
-        Form::parse(&self.0).is_ok()
-    }
-
     /// Creates a `$7$` hash (PBKDF2 with HMAC-SHA-512). Use [`GENERATED_ITERATIONS`] for passwords
     /// of 160 random bits, and at least [`MOSQUITTO_ITERATIONS`] for others.
     ///

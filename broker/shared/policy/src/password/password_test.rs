@@ -109,10 +109,9 @@ fn foreign_hashes_verify_on_the_pool_and_only_where_enabled() {
         assert!(hash.verify(b"password") && !hash.verify(b"Password"), "{text}");
         assert!(!hash.verify(&[b'p'; 65_535]), "{text}");
         assert_eq!(hash.cost(), VerificationCost::Pool);
-        assert!(!hash.is_mosquitto_form() && PasswordHash::parse(text).is_err(), "{text}");
+        assert!(PasswordHash::parse(text).is_err(), "{text}");
         assert_eq!(serde_json::from_value::<PasswordHash>(text.into()).unwrap(), hash);
     }
-    assert!(PasswordHash::parse_any(SHA512).unwrap().is_mosquitto_form());
 }
 
 #[test]
@@ -187,7 +186,7 @@ fn each_emqx_scheme_verifies_in_either_case_and_after_being_stored() {
         for hex in [hex.to_lowercase(), hex.to_uppercase()] {
             let hash = PasswordHash::from_emqx(scheme, &hex, b"4f1c").unwrap();
             let hash = PasswordHash::parse_any(hash.as_str()).unwrap();
-            assert!(hash.is_emqx_form() && hash.verify(b"correct horse"), "{scheme}");
+            assert!(hash.verify(b"correct horse"), "{scheme}");
             assert!(!hash.verify(b"Correct horse") && !hash.verify(b""), "{scheme}");
         }
     }
