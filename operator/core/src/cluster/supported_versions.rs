@@ -31,9 +31,11 @@ pub fn check_wanted(version: &str) -> Result<(), Problem> {
 pub fn check_running(cluster: &MqttCluster) -> Result<(), Problem> {
     let Some(status) = cluster.status.as_ref().filter(|it| it.founded) else { return Ok(()) };
     let version = status.version.as_ref().unwrap_or(&cluster.spec.version);
+    // Only a value that an older cluster can have counts. Level 1 is that of a new cluster.
+    let is_older = is_at_least(OLDEST_VERSION, version) && !is_at_least(version, OLDEST_VERSION);
     let state = match status.feature_level {
-        _ if !is_at_least(version, OLDEST_VERSION) => format!("the brokers run {version}"),
-        Some(level @ ..OLDEST_LEVEL) => format!("the feature level is {level}"),
+        _ if is_older => format!("the brokers run {version}"),
+        Some(level @ 2..OLDEST_LEVEL) => format!("the feature level is {level}"),
         _ => return Ok(()),
     };
     let message = format!(
@@ -59,6 +61,7 @@ mod tests {
             ("0.4.0", Some(9), Some("the feature level is 9: return to the 0.4.0 operator")),
             ("0.4.0", Some(10), None),
             ("0.5.0-rc.1", None, None),
+            ("not a version", Some(1), None),
         ] {
             let mut object = cluster("{version: 0.5.0}");
             let (version, feature_level) = (Some(running.into()), level);
