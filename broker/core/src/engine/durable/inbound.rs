@@ -255,7 +255,7 @@ impl Deliveries<'_> {
 
 impl RaftAccess {
     /// The durable recipients to target if this node's view may be incomplete; otherwise `None`.
-    #[inline]
+    #[inline(always)]
     pub(in crate::engine) fn fallback_recipients(
         &self,
         now: Millis,

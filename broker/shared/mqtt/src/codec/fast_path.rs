@@ -111,7 +111,8 @@ impl<'a> Decoder<'a> {
 impl Publish<'_> {
     /// Appends the message with a new header if it has no properties and fits both `bytes_max` and
     /// about 16 KiB. Otherwise appends nothing and returns `false`.
-    #[inline(always)]
+    // Inlined behind the caller's conditions, it would count as cold, and call out for each slice.
+    #[inline(never)]
     pub fn append_plain(
         &self,
         header: PublishHeader,
