@@ -288,6 +288,10 @@ async fn an_older_cluster_is_left_running_until_the_previous_operator_has_raised
     world.edit_rule("fleet/%u/after");
     let running = world.start();
     world.until_cluster_says("Ready", "BrokersTooOld", "return to the 0.4.0 operator").await;
+    world.until_cluster_says("PolicyInSync", "BrokersTooOld", "no changes to users or ACLs").await;
+    let acl_says =
+        |it: &World| World::message(&it.acl("pumps"), "Ready").contains("0.4.0 operator");
+    world.until("the edited ACL says that it is not enforced", acl_says).await;
     assert_eq!((&*image(&world, "iot"), world.deleted_pods().len()), ("0.4.0", 0));
     assert_eq!(world.brokers.policy().revision(), policy);
     running.stop().await;

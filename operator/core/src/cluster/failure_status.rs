@@ -15,6 +15,15 @@ pub fn invalid(cluster: &MqttCluster, problems: &[Problem], now: Timestamp) -> M
     status
 }
 
+/// The status of a cluster that the operator does not manage, and so sends no users or ACLs.
+#[must_use]
+pub fn unmanaged(cluster: &MqttCluster, problem: Problem, now: Timestamp) -> MqttClusterStatus {
+    let policy = Finding::new("PolicyInSync", false, problem.reason.as_str(), &problem.message);
+    let mut status = invalid(cluster, &[problem], now);
+    set_conditions(&mut status.conditions, &[policy], cluster.metadata.generation, now);
+    status
+}
+
 /// Reports why this generation of the spec cannot be applied.
 pub fn report_invalid_spec(
     status: &mut MqttClusterStatus,

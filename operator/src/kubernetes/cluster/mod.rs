@@ -99,7 +99,7 @@ async fn resolve_and_reconcile(cluster: &Arc<MqttCluster>, scope: &Scope) -> Res
     if let Err(problem) = supported_versions::check_running(cluster) {
         scope.brokers.forget(&key);
         let before = cluster.status.clone().unwrap_or_default();
-        let after = failure_status::invalid(cluster, &[problem], scope.now());
+        let after = failure_status::unmanaged(cluster, problem, scope.now());
         status_and_events::write(scope, cluster, &before, &after).await?;
         return Ok(Action::requeue(INVALID));
     }
