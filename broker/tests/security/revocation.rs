@@ -58,10 +58,6 @@ impl Device {
     }
 }
 
-fn cluster(size: usize) -> Vec<Broker> {
-    Broker::cluster(size)
-}
-
 #[track_caller]
 fn is_sent_away(mut client: Client) {
     assert_eq!(client.expect(DISCONNECT).body[0], ADMINISTRATIVE_ACTION);
@@ -70,7 +66,7 @@ fn is_sent_away(mut client: Client) {
 
 #[test]
 fn every_broker_closes_and_refuses_a_revoked_certificate_and_keeps_the_users_other_one() {
-    let brokers = cluster(3);
+    let brokers = Broker::cluster(3);
     let (stolen, other) = (Device::new(&brokers[0].pki), Device::new(&brokers[0].pki));
     let enter = |device: &Device, name: &str| -> Vec<Client> {
         let places = brokers.iter().cycle().take(6).enumerate();
@@ -96,7 +92,7 @@ fn every_broker_closes_and_refuses_a_revoked_certificate_and_keeps_the_users_oth
 
 #[test]
 fn the_log_and_the_audit_trail_say_that_a_refused_clients_certificate_is_revoked() {
-    let broker = &cluster(1)[0];
+    let broker = &Broker::cluster(1)[0];
     let device = Device::new(&broker.pki);
     device.enter(broker, "first").ping();
     broker.revoke(vec![device.entry()]);
@@ -114,7 +110,7 @@ fn the_log_and_the_audit_trail_say_that_a_refused_clients_certificate_is_revoked
 
 #[test]
 fn a_resumed_session_is_closed_like_any_other_and_its_ticket_is_void() {
-    let broker = &cluster(1)[0];
+    let broker = &Broker::cluster(1)[0];
     let device = Device::new(&broker.pki);
     device.enter(broker, "first").ping();
     let resumed = device.enter(broker, "second");
@@ -127,7 +123,7 @@ fn a_resumed_session_is_closed_like_any_other_and_its_ticket_is_void() {
 
 #[test]
 fn a_certificate_revoked_between_handshake_and_connect_is_refused() {
-    let broker = &cluster(1)[0];
+    let broker = &Broker::cluster(1)[0];
     let device = Device::new(&broker.pki);
     let mut waiting = Client::secure(broker.process.listener("secure"), &device.config);
     broker.revoke(vec![device.entry()]);
@@ -137,7 +133,7 @@ fn a_certificate_revoked_between_handshake_and_connect_is_refused() {
 
 #[test]
 fn a_restarted_or_restored_broker_enforces_revocations_from_its_first_response() {
-    let mut brokers = cluster(3);
+    let mut brokers = Broker::cluster(3);
     let device = Device::new(&brokers[0].pki);
     brokers[2].process.kill();
     let body =
@@ -163,7 +159,7 @@ fn a_restarted_or_restored_broker_enforces_revocations_from_its_first_response()
 
 #[test]
 fn a_declared_serial_number_is_revoked_once_its_revision_applies_and_until_it_is_removed() {
-    let broker = &cluster(1)[0];
+    let broker = &Broker::cluster(1)[0];
     let device = Device::new(&broker.pki);
     let client = device.enter(broker, "held");
     let entry = Revocation::of_serial(device.entry().serial, Reason::CertificateHold);
@@ -177,7 +173,7 @@ fn a_declared_serial_number_is_revoked_once_its_revision_applies_and_until_it_is
 
 #[test]
 fn the_same_serial_number_of_another_issuer_is_another_certificate() {
-    let broker = &cluster(1)[0];
+    let broker = &Broker::cluster(1)[0];
     let device = Device::new(&broker.pki);
     let mut client = device.enter(broker, "first");
     broker.revoke(vec![Revocation { issuer: Some(IssuerId::of_name(b"x")), ..device.entry() }]);
@@ -187,7 +183,7 @@ fn the_same_serial_number_of_another_issuer_is_another_certificate() {
 
 #[test]
 fn suspending_or_deleting_a_user_closes_its_connections_with_administrative_action() {
-    let broker = &cluster(1)[0];
+    let broker = &Broker::cluster(1)[0];
     let (device, before) = (Device::new(&broker.pki), policy(&["pump"]));
     let user = before.client("pump").unwrap().clone();
     let client = device.enter(broker, "suspended");
@@ -202,7 +198,7 @@ fn suspending_or_deleting_a_user_closes_its_connections_with_administrative_acti
 
 #[test]
 fn a_bad_entry_revokes_nothing() {
-    let broker = &cluster(1)[0];
+    let broker = &Broker::cluster(1)[0];
     for (serial, said) in [("4f", "by its file"), ("pump", "hexadecimal")] {
         let body = json!({"certificates": [{"serial": serial}]}).to_string();
         let (code, answer) = broker.call("POST", path::REVOCATIONS, &body);
