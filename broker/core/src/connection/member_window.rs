@@ -11,6 +11,8 @@ pub(crate) const WINDOW_MIN: u16 = 20;
 const PERIOD_MILLIS: u64 = 500;
 /// How often the window of a silent member grows, because it may acknowledge in batches.
 const SILENCE_MILLIS: u64 = 10_000;
+/// How often it doubles instead, while no other member is free.
+const BATCH_MILLIS: u64 = 3_000;
 
 /// A member's recent acknowledgements.
 #[derive(Debug, PartialEq, Eq)]
@@ -47,8 +49,25 @@ impl MemberWindow {
                 ([0, self.acknowledged[0]], now.plus(PERIOD_MILLIS));
         }
         self.acknowledged[0] = self.acknowledged[0].saturating_add(acks);
-        let busiest = self.acknowledged[0].max(self.acknowledged[1]);
-        busiest.saturating_mul(2).max(WINDOW_MIN).min(self.max)
+        self.busiest().saturating_mul(2).max(WINDOW_MIN).min(self.max)
+    }
+
+    /// Whether the member may be waiting for a batch that is larger than its window. One that
+    /// acknowledges a few messages at a time is only slow.
+    pub(crate) fn may_await_batch(&self, now: Millis, window: u16) -> bool {
+        now.since(self.silent_since) >= BATCH_MILLIS
+            && window < self.max
+            && !(1..WINDOW_MIN).contains(&self.busiest())
+    }
+
+    /// Returns twice the window, and gives the member time to use it.
+    pub(crate) fn double(&mut self, now: Millis, window: u16) -> u16 {
+        self.silent_since = now;
+        window.saturating_mul(2).min(self.max)
+    }
+
+    fn busiest(&self) -> u16 {
+        self.acknowledged[0].max(self.acknowledged[1])
     }
 }
 

@@ -77,7 +77,9 @@ impl Engine {
                 self.send_pending(now, slot);
             }
             let Some(load) = self.balancing().update_load(member) else { continue };
-            if load == MemberLoad::Stalled {
+            if load == MemberLoad::Stalled
+                || load == MemberLoad::Busy && self.balancing().double_window(now, member).is_some()
+            {
                 self.send_pending(now, slot);
             }
             is_active |= self.balancing().balance_member(now, member, load).is_some();
@@ -117,6 +119,25 @@ impl Balancing<'_> {
             true if is_stalled => MemberLoad::Stalled,
             true => MemberLoad::Busy,
         })
+    }
+
+    /// Doubles the window of a member that may wait for a batch, unless another member is free.
+    fn double_window(&mut self, now: Millis, member: &LocalMember) -> Option<()> {
+        let session = self.sessions.get(member.subscriber.session)?;
+        let connection = self.connections.of_session(session)?;
+        let before = connection.send_window;
+        (connection.flow.as_ref()?.member.as_ref()?.may_await_batch(now, before)
+            && !self.router.has_live_member(&member.key)
+            && !self.membership().has_free_durable_member(&member.key, session))
+        .then_some(())?;
+        let connection = self.connections.at_mut(session.connection?)?;
+        let window = connection.flow.as_mut()?.member.as_mut()?.double(now, before);
+        connection.send_window = window;
+        if member.subscriber.is_served_by_state {
+            // Otherwise the state would keep other members' backlogs from it.
+            self.propose_busy(member, window);
+        }
+        Some(())
     }
 
     /// `None` unless messages move.
@@ -172,29 +193,21 @@ impl Balancing<'_> {
         Some(())
     }
 
-    /// Proposes reassigning a busy durable member's unsent messages, and recording its window.
+    /// Passes on a busy durable member's unsent messages, or records its window for the first time.
     fn reassign_durable_queue(&mut self, member: &LocalMember) -> Option<()> {
         let (slot, key) = (member.subscriber.session, &*member.key);
         self.sessions.has_durable_pending(slot).then_some(())?;
-        let (declined, keeps_order) = (
-            DeclinedLimit::Rounds(self.membership().decline_rounds_max(key)),
-            self.config.strategy_preserves_order(),
-        );
+        let declined = DeclinedLimit::Rounds(self.membership().decline_rounds_max(key));
+        let keeps_order = self.config.strategy_preserves_order();
         let (stored, session) =
-            (self.durable.session_store()?.sessions(), self.sessions.get_mut(slot)?);
-        let (id, max) =
-            self.connections.of_session(session).map(|it| (it.id, it.send_window_max()))?;
-        let has_live = self.router.has_live_member(key);
+            (self.durable.session_store()?.sessions(), self.sessions.get(slot)?);
+        let max = self.connections.of_session(session)?.send_window_max();
         let (client_id, view) =
-            (&session.client_id, session.durable.as_mut().filter(|it| it.leaving == 0)?);
+            (&session.client_id, session.durable.as_ref().filter(|it| it.leaving == 0)?);
         let is_useful = (stored.window(client_id).is_none_or(|it| it.max != max)
             || !keeps_order
-                && (has_live
-                    || stored.has_free_member(
-                        key,
-                        client_id,
-                        self.durable.store().and_then(|it| it.access(self.policy)),
-                    )))
+                && (self.router.has_live_member(key)
+                    || self.membership().has_free_durable_member(key, session)))
             && stored.has_unsent(
                 client_id,
                 key,
@@ -203,15 +216,28 @@ impl Balancing<'_> {
                 &mut self.balancer.entries_left,
             );
         is_useful.then_some(())?;
-        view.leaving += 1;
         let busy_at =
             if keeps_order { u16::MAX } else { session.in_flight.unacknowledged().max(1) as u16 };
+        self.propose_busy(member, busy_at)
+    }
+
+    /// Proposes recording that a durable member is busy at this many messages, and reassigning its
+    /// unsent ones.
+    fn propose_busy(&mut self, member: &LocalMember, busy_at: u16) -> Option<()> {
+        let (slot, key) = (member.subscriber.session, &*member.key);
+        let declined = DeclinedLimit::Rounds(self.membership().decline_rounds_max(key));
+        let session = self.sessions.get_mut(slot)?;
+        let (id, max) =
+            self.connections.of_session(session).map(|it| (it.id, it.send_window_max()))?;
+        let (client_id, view) =
+            (&session.client_id, session.durable.as_mut().filter(|it| it.leaving == 0)?);
+        view.leaving += 1;
         let form = ReassignForm {
             session: SessionRef { client_id: client_id.as_str(), attachment: view.attachment },
             key,
             busy: Some((view.next_seq, Window { busy_at, max })),
-            live_max: if has_live { MOVED_MIN as u32 } else { 0 },
-            keeps_order,
+            live_max: if self.router.has_live_member(key) { MOVED_MIN as u32 } else { 0 },
+            keeps_order: self.config.strategy_preserves_order(),
             declined,
         };
         let wait = Completion::Leave(slot, session.serial, Box::new(Completion::Yield(id)));

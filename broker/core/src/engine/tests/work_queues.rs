@@ -2,7 +2,7 @@
 
 use super::bus::Bus;
 use super::rig::*;
-use super::streams::with_window;
+use super::streams::{Got, with_window};
 use crate::codec::packet::{Connect, Packet};
 use crate::engine::{EngineConfig, SessionsOutcome, SharedSubscriptionStrategy as Strategy};
 use crate::state::Operation;
@@ -216,31 +216,102 @@ fn a_delayed_message_goes_to_the_member_that_its_strategy_selects() {
     }
 }
 
+/// A member that acknowledges `batch` messages at once, at most every `ticks` ticks.
+struct Worker {
+    member: Member,
+    batch: usize,
+    ticks: usize,
+    inbox: Vec<Got>,
+    waited: usize,
+    done: usize,
+}
+
+impl Worker {
+    fn new(member: Member, batch: usize, ticks: usize) -> Self {
+        Self { member, batch, ticks, inbox: Vec::new(), waited: 0, done: 0 }
+    }
+}
+
+/// Lets the workers run for this many ticks of 50 ms.
+fn run(bus: &mut Bus, workers: &mut [Worker], ticks: usize) {
+    for _ in 0..ticks {
+        for worker in &mut *workers {
+            let (rig, at) = (&mut bus.rigs[worker.member.0], worker.member.1);
+            worker.inbox.extend(rig.take(at));
+            worker.waited += 1;
+            if worker.waited >= worker.ticks && worker.inbox.len() >= worker.batch {
+                rig.finish(at, &Vec::from_iter(worker.inbox.drain(..worker.batch)));
+                (worker.waited, worker.done) = (0, worker.done + worker.batch);
+            }
+        }
+        bus.rigs.iter_mut().for_each(|rig| rig.wait(50));
+        bus.carry();
+    }
+}
+
+/// Two brokers, and an offline member with a backlog.
+fn with_backlog(jobs: usize) -> Bus {
+    let mut bus = Bus::durable(2, Strategy::RoundRobin);
+    let (_, offline) = join(&mut bus, 0, returning("offline"));
+    bus.rigs[0].lose(offline);
+    (0..jobs / 100).for_each(|_| publish_jobs(&mut bus));
+    bus
+}
+
 #[test]
 fn three_slow_members_with_default_windows_share_a_backlog_about_equally() {
     for session in [connect, returning] {
-        let mut bus = Bus::durable(2, Strategy::RoundRobin);
-        let (_, offline) = join(&mut bus, 0, returning("offline"));
-        bus.rigs[0].lose(offline);
-        (0..6).for_each(|_| publish_jobs(&mut bus));
-        let (mut members, mut done) = (Vec::new(), [0; 3]);
-        for tick in 0..300 {
-            if tick % 20 == 0 && members.len() < 3 {
-                members.push((
-                    join(&mut bus, members.len() % 2, session(&format!("m{tick}"))),
-                    Vec::new(),
-                ));
-            }
-            for (((engine, at), inbox), done) in members.iter_mut().zip(&mut done) {
-                inbox.extend(bus.rigs[*engine].take(*at));
-                let job = Vec::from_iter(inbox.drain(..inbox.len().min(1)));
-                bus.rigs[*engine].finish(*at, &job);
-                *done += job.len();
-            }
-            bus.rigs.iter_mut().for_each(|rig| rig.wait(50));
-            bus.carry();
+        let (mut bus, mut workers) = (with_backlog(600), Vec::new());
+        for (number, ticks) in [20, 20, 260].into_iter().enumerate() {
+            let member = join(&mut bus, number % 2, session(&format!("m{number}")));
+            workers.push(Worker::new(member, 1, 1));
+            run(&mut bus, &mut workers, ticks);
         }
+        let done = Vec::from_iter(workers.iter().map(|it| it.done));
         assert!(done.iter().sum::<usize>() == 600 && done.iter().all(|it| *it >= 160), "{done:?}");
+    }
+}
+
+#[test]
+fn a_member_with_jobs_of_several_seconds_leaves_the_backlog_to_later_members() {
+    for (case, (first, second, engine)) in pairs().enumerate() {
+        let mut bus = with_backlog(300);
+        let mut workers = vec![Worker::new(join(&mut bus, 0, first("slow")), 1, 100)];
+        run(&mut bus, &mut workers, 400);
+        workers.push(Worker::new(join(&mut bus, engine, second("late")), 1, 1));
+        run(&mut bus, &mut workers, 300);
+        assert!(workers[1].done >= 250, "case {case}: {}", workers[1].done);
+    }
+}
+
+#[test]
+fn members_that_acknowledge_only_large_batches_work_off_a_backlog_in_half_a_minute() {
+    for (case, (first, second, engine)) in pairs().enumerate() {
+        let mut bus = with_backlog(1_500);
+        let mut workers = vec![Worker::new(join(&mut bus, 0, first("a")), 250, 1)];
+        if engine == 1 {
+            workers.push(Worker::new(join(&mut bus, engine, second("b")), 250, 1));
+        }
+        run(&mut bus, &mut workers, 600);
+        let waiting = Vec::from_iter(workers.iter().map(|it| (it.done, it.inbox.len())));
+        let taken: usize = waiting.iter().map(|(done, held)| done + held).sum();
+        assert_eq!(taken, 1_500, "case {case}: {waiting:?}");
+    }
+}
+
+#[test]
+fn a_hung_member_does_not_get_a_batch_while_another_member_is_free() {
+    for (case, (first, second, engine)) in pairs().enumerate() {
+        let mut bus = Bus::durable(2, Strategy::RoundRobin);
+        let hung = Worker::new(join(&mut bus, 0, first("hung")), usize::MAX, 1);
+        let mut workers = [hung, Worker::new(join(&mut bus, engine, second("free")), 1, 1)];
+        publish_jobs(&mut bus);
+        run(&mut bus, &mut workers[..1], 1);
+        assert_eq!(work(&mut bus, workers[1].member).len(), 80, "case {case}");
+        run(&mut bus, &mut workers, 80);
+        publish_jobs(&mut bus);
+        run(&mut bus, &mut workers[..1], 1);
+        assert_eq!(workers[0].inbox.len(), 20, "case {case}");
     }
 }
 
