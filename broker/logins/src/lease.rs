@@ -57,13 +57,15 @@ impl Lease {
     pub fn renew(&mut self, now: u64, reply: Reply) -> Result<(), LoginEnd> {
         let deadline = self.confirmed_at + self.grace;
         match reply.result {
-            LoginResult::User(user) if user.hash != self.user.hash => Err(LoginEnd::Revoked),
             LoginResult::User(user)
                 if user.stored_name != self.user.stored_name
                     || user.attributes != self.user.attributes
                     || user.permissions != self.user.permissions =>
             {
                 Err(LoginEnd::Changed)
+            }
+            LoginResult::User(user) if user.hash != self.user.hash => {
+                Err(LoginEnd::PasswordChanged)
             }
             LoginResult::User(user) => {
                 self.user.expires_at = user.expires_at;

@@ -10,10 +10,10 @@ use broker_policy::external_user::LoginEnd;
 use broker_policy::preview::PublishWatch;
 use broker_policy::{Digest, Policy};
 
-use super::Engine;
 use super::close::WillAction;
 use super::connect::recheck_login;
 use super::reason::Fault;
+use super::{AuthMethod, Engine, Profile};
 use crate::codec::ReasonCode;
 use crate::codec::packet::Publish;
 use crate::incremental_scan::{BATCH_BUDGET, Scan};
@@ -43,8 +43,10 @@ impl Engine {
             return self.reject_and_log(now, connection, ReasonCode::ServerUnavailable);
         }
         // The will uses the login's permissions, so it is dropped if those may be revoked.
-        let will =
-            if end == LoginEnd::Expired { WillAction::Published } else { WillAction::Dropped };
+        let will = match end {
+            LoginEnd::Expired | LoginEnd::PasswordChanged => WillAction::Published,
+            LoginEnd::Revoked | LoginEnd::Changed | LoginEnd::Unconfirmed => WillAction::Dropped,
+        };
         self.close(now, connection, Some(Fault::Login(end)), will);
     }
 
@@ -69,8 +71,8 @@ impl Engine {
     /// Applies a new policy and rechecks the affected sessions.
     ///
     /// A client whose user is deleted or suspended, or whose credential is no longer valid, is
-    /// disconnected with 0x98 and its will is dropped, as in Mosquitto. Other clients stay
-    /// connected. Their denied subscriptions become dormant.
+    /// disconnected with 0x98. Its will is dropped, unless only its password has changed. Other
+    /// clients stay connected. Their denied subscriptions become dormant.
     ///
     /// Persistent sessions are kept. Queued messages are authorised again when they are sent.
     pub fn set_policy(&mut self, now: Millis, policy: Arc<Policy>) {
@@ -154,7 +156,15 @@ impl Engine {
             let fault = Some(ReasonCode::AdministrativeAction.into());
             match session.is_user_gone(&self.policy, earlier) {
                 true => self.close(now, id, fault, WillAction::Dropped),
-                false => self.disconnect_by_command(now, id),
+                // Mosquitto and its dynamic security commands drop the will after a new password too.
+                false
+                    if identity.auth_method == AuthMethod::Certificate
+                        || self.config.mqtt.profile == Profile::Mosquitto
+                        || self.command_connection.is_some_and(|(sender, _)| sender == id) =>
+                {
+                    self.disconnect_by_command(now, id);
+                }
+                false => self.close(now, id, fault, WillAction::Published),
             }
         }
         let Some(session) = self.sessions.get_mut(slot) else { return };

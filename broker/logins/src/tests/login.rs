@@ -70,7 +70,8 @@ fn only_the_same_identity_renews_a_lease() {
         (LoginResult::User(user("ann", &["b", "a"])), Ok(())),
         (LoginResult::User(user("ann", &["a"])), Err(LoginEnd::Changed)),
         (LoginResult::User(restricted()), Err(LoginEnd::Changed)),
-        (LoginResult::User(User { hash, ..ann.clone() }), Err(LoginEnd::Revoked)),
+        (LoginResult::User(User { hash: hash.clone(), ..restricted() }), Err(LoginEnd::Changed)),
+        (LoginResult::User(User { hash, ..ann.clone() }), Err(LoginEnd::PasswordChanged)),
         (NotMine, Err(LoginEnd::Revoked)),
         (Refused(CredentialExpired), Err(LoginEnd::Expired)),
     ] {

@@ -75,16 +75,16 @@ pub struct ExternalUser {
     #[serde(skip_serializing_if = "is_default")]
     pub is_superuser: bool,
     /// Whether the provider authorises each topic that no ACL allows. The only grant is then for
-    /// the will topic. Older brokers ignore this field and use only the ACLs.
+    /// the will topic.
     #[serde(skip_serializing_if = "is_default")]
     pub is_asked: bool,
-    /// The login's own ACL, in order. Brokers below feature level 9 would ignore it.
+    /// The login's own ACL, in order.
     #[serde(skip_serializing_if = "is_default")]
     pub acl: Vec<LoginRule>,
     /// The mount point of the client's listener, if the login has an ACL.
     #[serde(skip_serializing_if = "is_default")]
     pub mount_point: Option<String>,
-    /// The HTTP service that authorises the user. Brokers below feature level 9 would ignore it.
+    /// The HTTP service that authorises the user.
     #[serde(skip_serializing_if = "is_default")]
     pub service: Option<AuthorizationService>,
 }
@@ -111,8 +111,7 @@ fn is_default<T: Default + PartialEq>(value: &T) -> bool {
 struct Stored {
     #[serde(flatten)]
     user: ExternalUser,
-    /// Compact form for many grants: topics grouped by their set of actions. Older brokers ignore
-    /// this field and grant nothing.
+    /// Compact form for many grants: topics grouped by their set of actions.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     topics: Vec<(Vec<AclType>, Vec<String>)>,
 }
@@ -237,6 +236,8 @@ pub enum LoginEnd {
     Expired,
     /// The provider no longer accepts the user or the credential.
     Revoked,
+    /// The provider has another password for the user, who is otherwise unchanged.
+    PasswordChanged,
     /// The provider returned different groups or quotas, which apply from the next login.
     Changed,
     /// The provider has been down for longer than its grace period.
@@ -250,6 +251,7 @@ impl LoginEnd {
         match self {
             Self::Expired => "the credential has expired: connect with a new one",
             Self::Revoked => "the identity provider no longer accepts this login",
+            Self::PasswordChanged => "the password has changed: connect with the new one",
             Self::Changed => "the user's groups or quotas have changed: connect again",
             Self::Unconfirmed => "the identity provider has been unavailable for too long",
         }

@@ -116,6 +116,44 @@ fn a_changed_password_ends_connections_that_used_the_old_one() {
 }
 
 #[test]
+fn a_changed_password_publishes_the_will_if_the_user_may_still_publish_it() {
+    for case in 0..16 {
+        let [is_durable, is_persistent, is_denied, is_mosquitto] =
+            [1, 2, 4, 8].map(|bit| case & bit != 0);
+        let mut config = EngineConfig { node: NodeId(1), ..EngineConfig::default() };
+        if is_mosquitto {
+            config = config.with(|it| it.mqtt.profile = Profile::Mosquitto);
+        }
+        let mut rig = Rig::with(config, policy(&["u", "v"], &[]));
+        if is_durable {
+            rig.join(NodeId(1), Arc::default(), Arc::default());
+        }
+        let watcher = rig.connect(as_user("watcher", "v"));
+        rig.subscribe(watcher, "will/#", AtMostOnce);
+        let device = rig.connect(Connect {
+            user_name: Some("u"),
+            password: Some(crate::codec::Sensitive(b"secret")),
+            will: Some(will("will/a", 0)),
+            ..if is_persistent { returning("a") } else { connect("a") }
+        });
+
+        let mut client = rig.engine.policy.client("u").unwrap().clone();
+        client.password = broker_policy::PasswordHash::pbkdf2_sha512(b"new", &[1; 16], 1).ok();
+        let mut role = Role::new("role");
+        role.acls.extend(is_denied.then(|| Acl::new(AclType::PublishClientSend, "will/#", false)));
+        let policy = change(&rig, vec![Record::Client(client), Record::Role(role)], vec![]);
+        rig.engine.set_policy(rig.now, policy);
+        rig.wait(1_000);
+        if is_durable {
+            rig.expire();
+        }
+        assert_eq!(rig.received(device), ["DISCONNECT 0x98"], "case {case}");
+        let expected = usize::from(!is_denied && !is_mosquitto);
+        assert_eq!(rig.received(watcher).len(), expected, "case {case}");
+    }
+}
+
+#[test]
 fn a_policy_change_during_connect_is_enforced() {
     let mut rig = rig();
     rig.answers.claim = false;
