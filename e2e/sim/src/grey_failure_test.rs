@@ -1,4 +1,4 @@
-//! Tests of faults that leave all brokers running: broken links and hung disks.
+//! Tests of faults that leave all brokers running: broken or slow links, and hung disks.
 
 use std::time::Duration;
 
@@ -64,6 +64,34 @@ fn two_brokers_that_can_dial_each_other_serve_with_any_combination_of_one_way_li
             assert_eq!(serving, 2, "{blocked:?}");
             assert!(cluster.nodes().iter().all(|node| node.hub.is_alive()), "{blocked:?}");
             cluster.network.heal();
+        }
+    });
+}
+
+#[test]
+fn brokers_with_round_trips_of_250_ms_stay_ready_commit_and_replace_their_leader() {
+    SimRuntime::with_seed(1).block_on(async {
+        let ((cluster, _), numbers) = (three_voters().await, Numbers::default());
+        policy::establish(&cluster).await;
+        let (places, random) = (leader_first(&cluster).await, &mut Random::new(1, "client"));
+        let mut commit = async |place: usize| {
+            let client = Script::connect(&cluster, place, "far", true, random, &numbers).await;
+            client.unwrap().store("far", 1, 0, true).await.unwrap();
+        };
+        cluster.network.move_apart(119);
+        for _ in 0..100 {
+            sleep(Duration::from_millis(200)).await;
+            assert!(cluster.nodes().iter().all(|node| node.is_ready()));
+        }
+        for place in places {
+            commit(place).await;
+        }
+        assert_eq!(membership::leader(&cluster).unwrap().0.id, node_id(&cluster, places[0]));
+
+        crash(&cluster, places[0], true, "the test ends it", Duration::ZERO);
+        sleep(RECOVERY).await;
+        for place in &places[1..] {
+            commit(*place).await;
         }
     });
 }

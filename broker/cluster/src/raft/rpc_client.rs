@@ -47,18 +47,17 @@ pub(super) mod kind {
     pub(in crate::raft) const CONFIRM: u8 = APPEND + 7;
     /// Answered by the leader once a node has applied this index or its read lease has expired.
     pub(in crate::raft) const APPLIED_BY: u8 = APPEND + 8;
-    /// Answered when all workers enforce the policy of this serial. Since feature level 4.
+    /// Answered when all workers enforce the policy of this serial.
     pub(in crate::raft) const ENFORCED: u8 = APPEND + 9;
     /// `[u64 segment][u64 offset][bytes]`. Returns the length of the peer's copy of the segment.
-    /// Since feature level 7.
     pub(in crate::raft) const SEGMENT: u8 = APPEND + 10;
-    /// Returns the node's newest state checksum. Since feature level 9.
+    /// Returns the node's newest state checksum.
     pub(in crate::raft) const CHECKSUM: u8 = APPEND + 11;
-    /// Answered when the node's wills up to this index have reached its peers. Since feature level 7.
+    /// Answered when the node's wills up to this index have reached its peers.
     pub(in crate::raft) const ROUTED: u8 = APPEND + 12;
-    /// Requests copies of damaged messages (`fetch_intact_messages.rs`). Since feature level 8.
+    /// Requests copies of damaged messages (`fetch_intact_messages.rs`).
     pub(in crate::raft) const COPIES: u8 = APPEND + 13;
-    /// Returns the system clock and the cluster time, eight bytes each. Since feature level 9.
+    /// Returns the system clock and the cluster time, eight bytes each.
     pub(in crate::raft) const TIME: u8 = APPEND + 15;
     /// One-way: the follower lacks an entry that it acknowledged.
     pub(in crate::raft) const REVERTED: u8 = APPEND + 14;
@@ -105,6 +104,7 @@ pub(super) struct NetworkFactory<E: Environment> {
     pub(super) links: E::Links,
     pub(super) machine: StateMachine<E>,
     pub(super) metrics: Metrics<E>,
+    pub(super) heartbeat_timeout: Duration,
 }
 
 impl<E: Environment> RaftNetworkFactory<TypeConfig<E>> for NetworkFactory<E> {
@@ -115,6 +115,7 @@ impl<E: Environment> RaftNetworkFactory<TypeConfig<E>> for NetworkFactory<E> {
             links: self.links.clone(),
             machine: self.machine.clone(),
             metrics: Arc::clone(&self.metrics),
+            heartbeat_timeout: self.heartbeat_timeout,
             target: NodeId(target),
             is_probing: false,
         }
@@ -127,6 +128,8 @@ pub(super) struct Network<E: Environment> {
     links: E::Links,
     machine: StateMachine<E>,
     metrics: Metrics<E>,
+    /// Longer than the heartbeat interval, because a late response still renews the leader's lease.
+    heartbeat_timeout: Duration,
     target: NodeId,
     /// Whether the last entries were not accepted. No more are sent until a probe succeeds.
     is_probing: bool,
@@ -325,7 +328,7 @@ impl<E: Environment> RaftNetworkV2<TypeConfig<E>> for Network<E> {
     async fn append_entries(
         &mut self,
         mut request: AppendEntriesRequest<TypeConfig<E>>,
-        option: RPCOption,
+        _option: RPCOption,
     ) -> Result<AppendResult<TypeConfig<E>>, RPCError<TypeConfig<E>>> {
         truncate_to_frame(&mut request.entries);
         if !request.entries.is_empty() && std::mem::replace(&mut self.is_probing, true) {
@@ -335,7 +338,7 @@ impl<E: Environment> RaftNetworkV2<TypeConfig<E>> for Network<E> {
             false => (encode(&request), APPEND_TIMEOUT),
             true => {
                 let terms = self.machine.terms(HEARTBEAT_TERMS);
-                (encode_form(&(request.to_form(), terms)), option.soft_ttl())
+                (encode_form(&(request.to_form(), terms)), self.heartbeat_timeout)
             }
         };
         let body = body.map_err(unreachable_error)?;

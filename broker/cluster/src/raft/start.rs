@@ -225,8 +225,12 @@ async fn start_raft<E: Environment>(
     let mut raft_config = raft_config(config, is_alone && is_trusted);
     raft_config.enable_elect = is_trusted;
     let raft_config = Arc::new(raft_config.validate().map_err(|e| failed(e.to_string()))?);
-    let network =
-        NetworkFactory { links: links.clone(), machine: machine.clone(), metrics: Arc::default() };
+    let network = NetworkFactory {
+        links: links.clone(),
+        machine: machine.clone(),
+        metrics: Arc::default(),
+        heartbeat_timeout: Duration::from_millis(raft_config.election_timeout_min),
+    };
     let (this, metrics) = (links.node_id().0, Arc::clone(&network.metrics));
     let raft = Raft::new(this, raft_config, network, log.clone(), machine.clone()).await;
     let raft = raft.map_err(|e| failed(e.to_string()))?;

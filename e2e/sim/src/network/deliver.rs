@@ -59,7 +59,7 @@ impl State {
 
     fn delay(&mut self, direction: (NodeId, NodeId)) -> std::time::Duration {
         let slow = self.slow.get(&direction).copied().unwrap_or(0);
-        self.random.millis(DELAY.0, DELAY.1 + slow)
+        self.random.millis(DELAY.0 + self.distance, DELAY.1 + self.distance + slow)
     }
 }
 

@@ -46,6 +46,8 @@ struct State {
     blocked: BTreeSet<(NodeId, NodeId)>,
     /// The (dialler, acceptor) pairs whose connections a firewall drops.
     firewalled: BTreeSet<(NodeId, NodeId)>,
+    /// The latency that every link has in addition, in milliseconds.
+    distance: u64,
     /// The maximum added latency per direction, in milliseconds.
     slow: BTreeMap<(NodeId, NodeId), u64>,
     /// When each node last lacked a fast two-way link to a running peer.
@@ -85,6 +87,7 @@ impl Network {
             last_link: 0,
             blocked: BTreeSet::new(),
             firewalled: BTreeSet::new(),
+            distance: 0,
             slow: BTreeMap::new(),
             troubled: BTreeMap::new(),
             tally,
@@ -176,6 +179,12 @@ impl Network {
     /// Adds up to `millis` of latency.
     pub(crate) fn slow(&self, from: NodeId, to: NodeId, millis: u64) {
         self.with(|state| state.slow.insert((from, to), millis));
+    }
+
+    /// Adds this latency to every link, in both directions.
+    #[cfg(test)]
+    pub(crate) fn move_apart(&self, millis: u64) {
+        self.with(|state| state.distance = millis);
     }
 
     /// Ends every partition and delay.
