@@ -9,18 +9,35 @@ use crate::rollout::is_at_least;
 const OLDEST_VERSION: &str = "0.4.0";
 /// Its feature level. The status shows no lower one, unless an earlier operator wrote it.
 pub(super) const OLDEST_LEVEL: i64 = 10;
+/// The first version whose brokers rise to that level whatever their cap.
+const FLOOR_VERSION: &str = "0.5.0";
 
-/// Checks that the operator can run the brokers of `spec.version`.
+/// Checks that the operator can run the brokers that the spec asks for.
 ///
 /// # Errors
-/// The version is too old.
-pub fn check_wanted(version: &str) -> Result<(), Problem> {
-    let message = format!(
-        "this operator manages brokers from {OLDEST_VERSION}, and spec.version is {version}: set a \
-         later version"
-    );
-    let problem = Problem::new(ProblemReason::InvalidValue, message);
-    is_at_least(version, OLDEST_VERSION).then_some(()).ok_or(problem)
+/// The version is too old, or its brokers would stay at too low a feature level.
+pub fn check_wanted(cluster: &MqttCluster) -> Result<(), Problem> {
+    let version = &cluster.spec.version;
+    let cap = cluster.spec.broker_config.get("cluster");
+    let cap = cap.and_then(|table| table["feature_level_max"].as_i64());
+    let level = cluster.status.as_ref().and_then(|status| status.feature_level);
+    let message = if !is_at_least(version, OLDEST_VERSION) {
+        format!(
+            "this operator manages brokers from {OLDEST_VERSION}, and spec.version is {version}: set \
+             a later version"
+        )
+    } else if !is_at_least(version, FLOOR_VERSION)
+        && cap.is_some_and(|cap| cap < OLDEST_LEVEL)
+        && level < Some(OLDEST_LEVEL)
+    {
+        format!(
+            "this operator needs feature level {OLDEST_LEVEL}: raise or remove \
+             brokerConfig.cluster.feature_level_max"
+        )
+    } else {
+        return Ok(());
+    };
+    Err(Problem::new(ProblemReason::InvalidValue, message))
 }
 
 /// Checks that the operator can manage a cluster as it runs now. It must not touch an older one,
@@ -52,6 +69,21 @@ mod tests {
 
     use super::*;
     use crate::cluster::fixture::cluster;
+
+    #[test]
+    fn a_cap_is_refused_if_it_would_keep_the_brokers_below_the_oldest_level() {
+        for (version, cap, level, is_refused) in [
+            ("0.4.0", 9, None, true),
+            ("0.4.0", 10, None, false),
+            ("0.4.0", 1, Some(10), false),
+            ("0.5.0", 9, None, false),
+        ] {
+            let config = format!("brokerConfig: {{cluster: {{feature_level_max: {cap}}}}}");
+            let mut object = cluster(&format!("{{version: {version}, {config}}}"));
+            object.status = Some(MqttClusterStatus { feature_level: level, ..Default::default() });
+            assert_eq!(check_wanted(&object).is_err(), is_refused, "{version}, {cap}, {level:?}");
+        }
+    }
 
     #[test]
     fn a_cluster_is_left_alone_until_it_runs_the_previous_release_at_its_level() {

@@ -50,7 +50,7 @@ pub(super) fn find(
     });
     scope.settings.rollout_limiter.update_history(key, uid, |history, others| {
         let newest = newest.and_then(|validated| {
-            supported_versions::check_wanted(&cluster.spec.version)
+            supported_versions::check_wanted(cluster)
                 .and_then(|()| history.check_version(cluster))
                 .map_err(|problem| vec![problem])?;
             history.accept_spec(&cluster.spec);

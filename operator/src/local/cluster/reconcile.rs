@@ -117,8 +117,7 @@ impl ClusterTask {
             has_parent_ca: authority.is_some_and(|it| !operator_pki::has_intermediates(&it.1)),
             ..ClusterFacts::default()
         };
-        supported_versions::check_wanted(&manifest.spec.version)
-            .map_err(|problem| vec![problem])?;
+        supported_versions::check_wanted(&manifest).map_err(|problem| vec![problem])?;
         let mut cluster = validate(&manifest, &facts)?;
         self.begin_reconcile(&cluster).check_secrets()?;
         if let Some(reverted) = self.accept_or_roll_back(&manifest) {
