@@ -9,8 +9,14 @@ use std::time::Instant;
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 
-/// Tests with one of these in their name run last. All that use the API server have the first.
-const LAST: [&str; 2] = ["api_server", "the_largest_packet_is_committed"];
+/// Tests with one of these in their name run last. All that use the API server have the first. The
+/// others commit megabytes on one thread, within the brokers' own timeouts.
+const LAST: [&str; 4] = [
+    "api_server",
+    "the_largest_packet_is_committed",
+    "an_edit_too_large_for_one_command",
+    "an_ordered_feed_starts_with_retained_messages",
+];
 
 /// A test binary, and a selection of its tests.
 #[derive(Clone)]
