@@ -26,18 +26,6 @@ sed -i '/^ *quotaPercent:/,/^ *type:/s/maximum: .*/maximum: 10/' "$stricter/defi
 sed -i '/^ *quotaPercent:/,/^ *type:/d' "$older/definitions/mqttclusters.yaml"
 rm "$older/definitions/mqttstreams.yaml"
 
-# The same, with the CRDs in its release, like the charts up to 0.3.0.
-legacy=$work/legacy
-cp -r "$older" "$legacy"
-sed -i '/^  annotations:/,+1d' "$legacy"/definitions/*
-rm "$legacy/templates/crd-upgrade.yaml"
-cat >"$legacy/templates/crds.yaml" <<'X'
-{{- range $_, $file := ternary (.Files.Glob "definitions/*") dict .Values.installCRDs }}
----
-{{ toString $file | fromYaml | merge (dict "metadata" (dict "annotations" (dict "helm.sh/resource-policy" "keep"))) | toYaml }}
-{{- end }}
-X
-
 installed() { kubectl get crd "${crds[@]}" --ignore-not-found -o name | wc -l; }
 schemas() { kubectl get crd "${crds[@]}" --ignore-not-found -o 'jsonpath={.items[*].spec}' | sha256sum; }
 # The operator watches another namespace, so that it starts no brokers.
@@ -95,24 +83,19 @@ upgrades_a_bound() {
 	delete_crds
 }
 
-upgrades_a_release_that_contains_the_crds() {
-	release one "$legacy"
-	store
+upgrades_by_hand_or_by_the_job() {
+	release one "$older"
 	# The operator reports CrdsOutdated only with running brokers, so the command comes from its binary.
 	# shellcheck disable=SC2016
 	remedies=$(grep -aoP 'run `mqtt-operator crds \| \K[^`]+' "$operator" | sort -u)
 	while read -r remedy; do
 		expect "the operator's remedy applies over Helm's CRDs" ${#crds[@]} "$("$operator" crds | $remedy --dry-run=server | wc -l)"
 	done <<<"$remedies"
+	store
 	release one "$chart"
 	expect "the Job's permission is gone" "" "$(kubectl get clusterrole,clusterrolebinding one-mqtt-operator-crds --ignore-not-found -o name)"
 	expect "the upgrade keeps the stored objects" fleet "$(kubectl -n $namespace get mqttclusters -o 'jsonpath={.items[*].metadata.name}')"
-	store 'quotaPercent: 25'
-	intact "and the CRDs"
-	release one "$legacy" --reset-then-reuse-values --set installCRDs=false
-	intact "so does the guide's way back"
 	uninstall one
-	intact "so does helm uninstall"
 	delete_crds
 }
 
@@ -126,6 +109,6 @@ for helm in "${helms[@]}"; do
 	echo "== $helm"
 	rolls_back
 	upgrades_a_bound
-	upgrades_a_release_that_contains_the_crds
+	upgrades_by_hand_or_by_the_job
 done
 kubectl delete namespace $namespace --wait=false >/dev/null

@@ -144,7 +144,7 @@ pub struct UpArgs {
     /// The broker binary [default: mqtt-broker next to this binary].
     #[arg(long, value_name = "PATH", env = "DUNLIN_BROKER_BINARY")]
     pub broker_binary: Option<PathBuf>,
-    /// Override the first broker's first listener port; further ports count up from it.
+    /// Override the first listener's port on the first broker; the other brokers count up from it.
     #[arg(long, value_name = "PORT", value_parser = clap::value_parser!(u16).range(1..))]
     pub listener_port_base: Option<u16>,
     /// A local IP address on which brokers accept clients from the network, such as 192.168.1.20.

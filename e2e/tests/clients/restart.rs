@@ -5,7 +5,7 @@ use std::path::Path;
 use anyhow::{Context, Result, ensure};
 use e2e::local::LocalUp;
 
-use crate::cluster::{binaries, quickstart, root, wait_until_ready};
+use crate::cluster::{binaries, quickstart, wait_until_ready};
 use crate::rumqttc_checks::{Users, telemetry};
 use crate::rumqttc_client::{Client, Options, Version};
 
@@ -46,11 +46,6 @@ pub(crate) async fn is_stored(people: &Users) -> Result<()> {
 fn goes_on_with_the_state_of(earlier: &Path, flags: [&[&str]; 2]) -> Result<()> {
     let dir = tempfile::tempdir()?;
     let (manifests, state) = (quickstart(dir.path())?, dir.path().join("state"));
-    if !flags[0].is_empty() {
-        // The operator of 0.1.0 runs only the version of the broker that it is given.
-        let cluster = "cluster.yaml";
-        std::fs::copy(root().join("examples/quickstart").join(cluster), manifests.join(cluster))?;
-    }
     let runtime = tokio::runtime::Runtime::new()?;
     let up = LocalUp::start_with(earlier, &manifests, &state, flags[0])?;
     wait_until_ready(&up)?;

@@ -2,7 +2,7 @@
 //!
 //! | entries | content |
 //! |---|---|
-//! | `root.*`, `<purpose>.*`, `chain.crt` | the issuing CAs. An older operator reads only these |
+//! | `root.*`, `<purpose>.*`, `chain.crt` | the issuing CAs |
 //! | the same, prefixed with `next.` | the next CAs |
 //! | `old.<id>.crt`, `.key`, `.cross.crt` | a retired CA |
 //! | `rotation.json` | counters and dates |

@@ -176,11 +176,11 @@ async fn a_job_signs_with_the_role_of_its_pod_and_rejects_a_task_that_it_cannot_
     let url = format!("{}/agent", pod.endpoint);
     let variables = [(AGENT_TOKEN.0, pod.token.path().to_str().unwrap()), (AGENT_URL, &*url)];
     let mounts = tempfile::tempdir().unwrap();
-    let run = async |order: &serde_json::Value, more: &[&str]| {
+    let run = async |order: &serde_json::Value| {
         let order = order.to_string();
         let line = ["job", "--order", &*order, "--mounts", mounts.path().to_str().unwrap()];
         let command = JobArgs::augment_args(clap::Command::new("job"));
-        let matches = command.try_get_matches_from(line.iter().chain(more).copied()).unwrap();
+        let matches = command.try_get_matches_from(line).unwrap();
         let args = JobArgs::from_arg_matches(&matches).unwrap();
         job::run(&args, among(&variables)).await.unwrap_err().message
     };
@@ -194,10 +194,9 @@ async fn a_job_signs_with_the_role_of_its_pod_and_rejects_a_task_that_it_cannot_
         }},
     });
     // The mock has no archive, so the Job ends after listing the bucket.
-    let message = run(&order, &[]).await;
-    assert!(run(&order, &["--encrypted"]).await.contains("requires a task with encryption"));
+    let message = run(&order).await;
     order["newer"] = json!(true);
-    assert!(run(&order, &[]).await.contains("unknown field `newer`"));
+    assert!(run(&order).await.contains("unknown field `newer`"));
     assert_eq!(pod.aws.lock().presented, ["pod.token+1"], "{message}");
     assert_eq!(pod.aws.lock().signed, ["1"], "{message}");
 }

@@ -7,8 +7,8 @@ use operator_api::{AccessObject as _, MqttBackup, MqttCluster, MqttUser};
 use operator_core::backup::{Failure, IdentityImport, Reason};
 use operator_core::user::SecretData;
 
-use super::manifest::{Identity, Inputs, Kind, Loader, ManifestObject, Objects, scoped_name};
-use super::state_directory::{Session, StateDir, StateError, write_private};
+use super::manifest::{Identity, Kind, Loader, ManifestObject, Objects, scoped_name};
+use super::state_directory::{StateDir, StateError, write_private};
 use super::store::Store;
 pub(crate) use super::store::read_secret;
 use crate::backup::archive::gzip;
@@ -46,8 +46,7 @@ pub(crate) fn secret(
 ) -> Result<Option<SecretData>, Failure> {
     let state = StateDir::new(state)?;
     Ok(Store::new(&state).secret(namespace, name).or_else(|| {
-        let Session { inputs, manifests, .. } = state.session()?;
-        let inputs = inputs.or_else(|| Some(Inputs::open(&[manifests.into()]).ok()?.0))?;
+        let inputs = state.session()?.inputs?;
         let objects = Loader::new(inputs).read(&Objects::new(), jiff::Timestamp::now()).objects;
         match &objects.get(&identity(Kind::Secret, namespace, name))?.object {
             ManifestObject::Secret(secret) => Some(secret.1.clone()),

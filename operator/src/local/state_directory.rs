@@ -62,11 +62,11 @@ pub(crate) struct Session {
     pub(crate) pid: u32,
     /// The paths that it reads, for messages.
     pub(crate) manifests: String,
-    /// The same paths. Absent before 0.3.0, where `manifests` is one directory.
+    /// The same paths. Absent if one is not UTF-8.
     pub(crate) inputs: Option<Inputs>,
     /// Whether every object has been reconciled since startup.
     pub(crate) is_started: bool,
-    /// The [`Inputs::version`] that it has read. Absent before 0.4.0.
+    /// The [`Inputs::version`] that it has read, if any.
     pub(crate) files: Option<String>,
     /// Whether some of that is not enforced yet.
     #[serde(default)]

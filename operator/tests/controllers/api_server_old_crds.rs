@@ -3,7 +3,6 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use k8s_openapi::api::apps::v1::StatefulSet;
 use operator::kubernetes::StatusWriter;
 use operator_api::MqttCluster;
 use serde_json::{Value, json};
@@ -50,8 +49,7 @@ async fn on_a_real_api_server_fields_that_the_crd_lacks_are_left_out_and_cause_n
 }
 
 #[tokio::test]
-async fn on_a_real_api_server_old_crds_are_reported_and_delay_an_upgrade_that_may_have_lost_its_hold()
- {
+async fn on_a_real_api_server_old_crds_are_reported_until_they_are_upgraded() {
     let Some(clients) = clients().await else { return };
     let world = World::new(clients, "crds-outdated").await;
     world.start_with_defaults().await.stop().await;
@@ -70,12 +68,9 @@ async fn on_a_real_api_server_old_crds_are_reported_and_delay_an_upgrade_that_ma
     let message = world.until_condition("Ready", "CrdsOutdated").await;
     assert!(message.contains("lack MqttCluster spec.rollout.holdFeatureLevel: run"), "{message}");
 
-    edit(world.api::<MqttCluster>(), "fleet", json!({"spec": {"version": "0.5.0"}})).await;
-    let waits = |it: &Value| it["status"].to_string().contains("the upgrade to 0.5.0 waits");
-    until_object("the upgrade waits", world.api::<MqttCluster>(), "fleet", waits).await;
-    let is_upgraded = |set: &Value| set["spec"].to_string().contains("mqtt-broker:0.5.0");
-    assert!(!is_upgraded(&json!(world.api::<StatefulSet>().get("fleet").await.unwrap())));
     is_old.store(false, Ordering::Relaxed);
-    until_object("it proceeds", world.api::<StatefulSet>(), "fleet", is_upgraded).await;
+    edit(world.api::<MqttCluster>(), "fleet", json!({"metadata": {"labels": {"a": "b"}}})).await;
+    let is_current = |it: &Value| !it["status"].to_string().contains("CrdsOutdated");
+    until_object("the report ends", world.api::<MqttCluster>(), "fleet", is_current).await;
     running.stop().await;
 }

@@ -91,8 +91,6 @@ impl Copies {
         Self { directory: directory.share(), next, entries, pending }
     }
 
-    /// Earlier versions empty `queues` at startup, so a rollback leaves no personal data there.
-    /// It must have no subdirectory, which would stop 0.1.0 from starting.
     pub(crate) fn path(&self) -> DiskPath {
         self.directory.root().join("queues")
     }

@@ -127,7 +127,7 @@ impl Extension {
         self.setup.log_hint(if is_stored {
             "a message on which a hook keeps failing became a dead letter"
         } else if is_dropped {
-            "dropped a failing message: discard older dead letters, or finish the upgrade"
+            "dropped a failing message: discard older dead letters"
         } else {
             "a failing message waits for room: discard older dead letters"
         });

@@ -49,19 +49,14 @@ pub struct ClientQuery {
     pub connected: Option<bool>,
     /// Whether to include offline durable sessions, which are replicated to every broker.
     pub offline_durable: bool,
-    /// Changes the order `id` to `queue`. Supported by all broker versions.
+    /// Changes the order `id` to `queue`.
     pub by_queue: bool,
-    /// The sort order. The default is omitted, because older brokers reject this key.
-    #[serde(skip_serializing_if = "is_by_id")]
+    /// The sort order.
     pub order: ClientOrder,
     /// The last entry of the previous page.
     pub after: Option<ClientSummary>,
     /// Maximum number of entries: 1 to 5,000.
     pub limit: usize,
-}
-
-fn is_by_id(order: &ClientOrder) -> bool {
-    *order == ClientOrder::Id
 }
 
 impl Default for ClientQuery {
@@ -288,7 +283,6 @@ fn text_bytes(client: &ClientSummary) -> usize {
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeSet;
 
     use super::*;
 
@@ -338,14 +332,6 @@ mod tests {
             assert!(listed.is_sorted_by(|a, b| query.rank(a) < query.rank(b)));
             assert!(is_first(&listed[0]), "{order:?}");
         }
-    }
-
-    #[test]
-    fn a_query_in_the_default_order_has_no_key_that_older_brokers_refuse() {
-        let sent = serde_json::to_value(ClientQuery::default()).unwrap();
-        let keys: BTreeSet<_> = sent.as_object().unwrap().keys().map(String::as_str).collect();
-        let known = "search username connected offline_durable by_queue after limit";
-        assert_eq!(keys, known.split(' ').collect());
     }
 
     #[test]

@@ -35,7 +35,7 @@ pub fn namespace_of_role(name: &str) -> Option<&str> {
 }
 
 /// The role of all members of a team. It denies joining the shared subscriptions of others, which
-/// would take their messages. Brokers below feature level 9 deny the team's own as well.
+/// would take their messages.
 pub fn role(namespace: &str) -> Role {
     let (acl_type, topic) = (AclType::SubscribePattern, "$share/#".to_owned());
     let acls = vec![Acl::new(acl_type, topic, false)];

@@ -307,25 +307,6 @@ fn a_job_that_does_not_start_or_is_killed_says_why() {
 }
 
 #[test]
-fn the_job_of_an_encrypted_backup_has_an_argument_that_an_older_image_refuses() {
-    let args = |more: &str| {
-        let place = "clusterRef: {name: fleet}, destination: {volumeClaim: {name: v}}";
-        let job = build(&JobRequest {
-            cluster: &validated("{version: 0.1.0}"),
-            owner: yaml("{apiVersion: v1, kind: MqttBackup, name: daily, uid: u}"),
-            name: "daily-1".into(),
-            kind: JobKind::BackUp { parts: 1 },
-            spec: &yaml(&format!("{{{place}{more}}}")),
-            image: "operator",
-            instructions: String::new(),
-        });
-        job.spec.unwrap().template.spec.unwrap().containers.remove(0).args.unwrap()
-    };
-    assert_eq!(args(""), ["backup-job"]);
-    assert_eq!(args(", encryption: {recipients: [age1a]}"), ["backup-job", "--encrypted"]);
-}
-
-#[test]
 fn the_amount_to_verify_comes_from_an_annotation() {
     let verified = |amount: &str| {
         let mut backup = backup("");

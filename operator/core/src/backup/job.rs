@@ -150,14 +150,12 @@ pub fn build(request: &JobRequest<'_>) -> Job {
     let mounts = volumes.iter().filter_map(|volume| volume["name"].as_str()).map(|name| {
         json!({"name": name, "mountPath": format!("{MOUNTS}/{name}"), "readOnly": !is_backup})
     });
-    // An older image would ignore the encryption settings, but rejects an unknown argument.
-    let encrypted = (is_backup && request.spec.encryption.is_some()).then_some("--encrypted");
     let brokers = cluster.pod_template.get("spec").unwrap_or(&Value::Null);
     let order = json!({"name": ORDER_VARIABLE, "value": request.instructions});
     let container = json!({
         "name": "backup",
         "image": request.image,
-        "args": std::iter::once("backup-job").chain(encrypted).collect::<Vec<_>>(),
+        "args": ["backup-job"],
         "env": Vec::from_iter(std::iter::once(&order).chain(proxy_variables(brokers))),
         "volumeMounts": mounts.collect::<Vec<_>>(),
         "terminationMessagePolicy": "FallbackToLogsOnError",

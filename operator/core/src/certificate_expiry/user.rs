@@ -1,7 +1,7 @@
 //! The expiry condition of an MqttUser's certificate. Pure.
 
 use jiff::Timestamp;
-use operator_api::{MqttUser, MqttUserStatus, measure};
+use operator_api::{MqttUser, MqttUserStatus};
 
 use super::CERTIFICATE_RENEWED;
 use super::inventory::Place;
@@ -14,14 +14,11 @@ pub(super) fn validity_of_user(user: &MqttUser, status: &MqttUserStatus) -> Opti
     if user.spec.suspended || user.metadata.deletion_timestamp.is_some() {
         return None;
     }
-    let (spec, report) = (user.spec.authentication.x509.as_ref()?, status.certificate.as_ref()?);
-    let not_after = report.not_after.as_ref()?.0;
-    let not_before = match &report.not_before {
-        Some(start) => start.0,
-        // An older CRD has no such field.
-        None => not_after.checked_sub(measure::duration(&spec.lifetime)?).ok()?,
-    };
-    Some(Validity { not_before, not_after })
+    let report = user.spec.authentication.x509.as_ref().and(status.certificate.as_ref())?;
+    Some(Validity {
+        not_before: report.not_before.as_ref()?.0,
+        not_after: report.not_after.as_ref()?.0,
+    })
 }
 
 /// The user's condition; `None` while its certificate is far from expiry.

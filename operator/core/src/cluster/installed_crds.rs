@@ -4,10 +4,7 @@ use operator_api::kinds::KINDS;
 use serde_json::{Value, json};
 
 use super::{Problem, ProblemReason};
-use crate::rollout::is_at_least;
 
-/// Without this field an upgrade cannot be rolled back.
-const HOLD: &str = "MqttCluster spec.rollout.holdFeatureLevel";
 /// The number of fields that a message names.
 const NAMED_MAX: usize = 3;
 /// Without `--force-conflicts`, kubectl refuses to change CRDs that Helm created.
@@ -48,21 +45,6 @@ impl MissingFields {
         }
         let message = format!("the CRDs are older than the operator, and lack {fields}: {REMEDY}");
         Some(Problem::new(ProblemReason::CrdsOutdated, message))
-    }
-
-    /// Rejects an upgrade whose manifest may have lost a feature level hold.
-    ///
-    /// # Errors
-    /// The `wanted` version is newer than the `accepted` one, and the CRD lacks the hold.
-    pub fn check_upgrade(&self, accepted: &str, wanted: &str) -> Result<(), Problem> {
-        if is_at_least(accepted, wanted) || !self.0.iter().any(|field| field == HOLD) {
-            return Ok(());
-        }
-        let message = format!(
-            "the upgrade to {wanted} waits, because the installed CRD drops rollout.holdFeatureLevel. \
-             Set version back to {accepted}, {REMEDY}, and apply the manifest again"
-        );
-        Err(Problem::new(ProblemReason::CrdsOutdated, message))
     }
 }
 

@@ -45,7 +45,7 @@ pub(super) fn find(
     let uid = cluster.metadata.uid.as_deref().unwrap_or_default();
     let newest = validate(cluster, &facts).and_then(|validated| {
         backend::begin_reconcile(scope, key, cluster, &validated).check_secrets()?;
-        check_api_server(scope, key, cluster).map_err(|problem| vec![problem])?;
+        check_api_server(scope, cluster).map_err(|problem| vec![problem])?;
         Ok(validated)
     });
     scope.settings.rollout_limiter.update_history(key, uid, |history, others| {
@@ -74,7 +74,7 @@ pub(super) fn find(
 }
 
 /// Checks that the API server offers what the latest spec needs.
-fn check_api_server(scope: &Scope, key: &ClusterKey, cluster: &MqttCluster) -> Result<(), Problem> {
+fn check_api_server(scope: &Scope, cluster: &MqttCluster) -> Result<(), Problem> {
     if !scope.is_cluster_wide && !cluster.spec.allowed_namespaces.is_empty() {
         let message = "allowedNamespaces needs an operator that watches all namespaces: remove the \
                        field, or the chart's watchNamespaces";
@@ -83,10 +83,7 @@ fn check_api_server(scope: &Scope, key: &ClusterKey, cluster: &MqttCluster) -> R
     if cluster.spec.service_accounts.is_some() {
         scope.discovered.signing_keys()?;
     }
-    let missing = scope.discovered.missing_fields();
-    let kept = missing.problem().and_then(|_| rollout_limiter::config_map(&scope.caches, key));
-    let accepted = kept.and_then(|kept| accepted_spec::last_accepted(cluster, &kept));
-    accepted.map_or(Ok(()), |it| missing.check_upgrade(&it.spec.version, &cluster.spec.version))
+    Ok(())
 }
 
 /// Activates an accepted spec, with the previous release if its own failed in any cluster.

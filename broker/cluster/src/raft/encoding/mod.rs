@@ -63,8 +63,7 @@ pub(super) fn decode_form<T: DeserializeOwned>(what: &str, bytes: &[u8]) -> io::
     }
 }
 
-/// Decodes the value that follows a `Form`, or returns the default. Older versions neither send nor
-/// read such a trailer.
+/// Decodes the value that follows a `Form`, or returns the default.
 pub(super) fn decode_trailer<Form: DeserializeOwned, T: DeserializeOwned + Default>(
     bytes: &[u8],
 ) -> T {

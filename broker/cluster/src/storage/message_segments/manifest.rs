@@ -1,7 +1,7 @@
 //! The manifest of message segments that a snapshot references. IO.
 //!
 //! Such a snapshot contains `[state][manifest][slot tables][u64 length of both]`, as postcard.
-//! Version 0.2.0 writes no slot tables, and ignores them.
+//! The snapshots of 0.2.0 have no slot tables.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;

@@ -32,8 +32,7 @@ pub struct Client {
     /// The password's hash. Without one no password is accepted.
     #[serde(default)]
     pub password: Option<PasswordHash>,
-    /// The SCRAM-SHA-256 credential, required for that method. Omitted if unset, for compatibility
-    /// with older brokers.
+    /// The SCRAM-SHA-256 credential, required for that method.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub scram: Option<ScramCredential>,
     /// The password that also stays valid during a rotation.
@@ -43,13 +42,12 @@ pub struct Client {
     #[serde(default)]
     pub certificate: bool,
     /// The earliest accepted `notBefore`, in Unix seconds: older certificates belong to a previous
-    /// user of this name. If unset, all are accepted and the field is omitted for older brokers. 32
-    /// bits last until 2106 and do not enlarge the record.
+    /// user of this name. If unset, all are accepted. 32 bits last until 2106 and do not
+    /// enlarge the record.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub certificates_since: Option<NonZeroU32>,
     /// SHA-256 of a public key (SubjectPublicKeyInfo). A certificate from an identity provider
-    /// authenticates as this user if it has this username and key. Omitted if unset, for
-    /// compatibility with older brokers.
+    /// authenticates as this user if it has this username and key.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pinned_key: Option<Box<Digest>>,
     /// The allowed client IDs. Empty allows any.

@@ -99,8 +99,8 @@ impl Role {
 
     /// The ACLs that the authoriser evaluates, with their indices.
     ///
-    /// The operator duplicates each subscription ACL under `$share/+/`, for Mosquitto and for
-    /// brokers before 0.3.0. Those copies are only approximate, so they are skipped.
+    /// The operator duplicates each subscription ACL under `$share/+/`, for exports to
+    /// Mosquitto. Those copies are only approximate, so they are skipped.
     pub fn evaluated_acls(&self) -> impl Iterator<Item = (usize, &Acl)> {
         let compiled = if self.is_from_operator() { &self.acls[..] } else { &[] };
         let originals: HashSet<_> =

@@ -22,8 +22,7 @@ pub struct Settings {
     /// dynamic-security document.
     #[serde(default)]
     pub guest_group: Option<String>,
-    /// Per-realm replacements for these settings, by realm name. Omitted if empty, for
-    /// compatibility with older brokers.
+    /// Per-realm replacements for these settings, by realm name.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub realms: BTreeMap<String, RealmSettings>,
 }
