@@ -33,7 +33,8 @@ programs=(--bin mqtt-broker --bin dunlin-e2e)
 binaries=${BINARIES:-$target/release}
 operator=${E2E_OPERATOR:-$binaries/mqtt-operator}
 [ -n "${BINARIES:-}" ] || "$cargo" build --workspace --release "${programs[@]}"
-mkdir -p "$target/e2e-bin" && ln -sf "$(realpath "$operator")" "$target/e2e-bin/kubectl-mqtt"
+mkdir -p "$target/e2e-bin"
+for name in mqtt-operator kubectl-mqtt; do ln -sf "$(realpath "$operator")" "$target/e2e-bin/$name"; done
 PATH=$target/e2e-bin:$PATH
 built=()
 image() { ./images/build.sh "$1" "$prefix/$2"; built+=("$prefix/$2"); }
