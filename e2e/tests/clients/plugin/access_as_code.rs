@@ -12,6 +12,7 @@ use jiff::Timestamp;
 use rumqttc::v5::mqttbytes::v5::SubscribeReasonCode;
 use serde_json::json;
 use test_kit::authorisation::manifest;
+use tokio::sync::oneshot;
 
 use super::{Ctl, WITHIN};
 use crate::cluster::ready_in;
@@ -109,6 +110,16 @@ fn imported_users_are_exported_previewed_and_rotated() -> Result<()> {
             devices.push(device);
         }
         devices.pop().context("two devices")?.leave().await;
+        // A device sends PINGREQ only while it is polled.
+        let (mut awake, (stop, mut stopped)) = (devices.remove(0), oneshot::channel::<()>());
+        let awake = tokio::spawn(async move {
+            loop {
+                tokio::select! {
+                    _ = awake.receive(WITHIN) => {}
+                    _ = &mut stopped => return awake,
+                }
+            }
+        });
         up.until("only two never connected", WITHIN, async || {
             let listed = ctl.says("users list --never-connected", 0, &["pump-2", "PMP_003"])?;
             ensure!(!listed.contains("pump-1"), listed);
@@ -116,7 +127,8 @@ fn imported_users_are_exported_previewed_and_rotated() -> Result<()> {
         })
         .await?;
         preview(&ctl).await?;
-        rotate(&ctl, &up, devices.remove(0)).await
+        drop(stop);
+        rotate(&ctl, &up, awake.await?).await
     })
 }
 
