@@ -156,7 +156,7 @@ impl Engine {
             let fault = Some(ReasonCode::AdministrativeAction.into());
             match session.is_user_gone(&self.policy, earlier) {
                 true => self.close(now, id, fault, WillAction::Dropped),
-                // Mosquitto and its dynamic security commands drop the will after a new password too.
+                // Mosquitto and its dynamic security drop the will after a new password too.
                 false
                     if identity.auth_method == AuthMethod::Certificate
                         || self.config.mqtt.profile == Profile::Mosquitto
